@@ -12,7 +12,7 @@ from pyinfra.operations import python, server
 from typing_extensions import override
 
 from strongbox.roles.common.facts import END, complete
-from strongbox.roles.common.operations import Unanswered, ask_program
+from strongbox.roles.common.operations import Unanswered, ask_program, settled
 from strongbox.roles.common.readings import Question, Together, expect, forget, read, recall
 from tests.unit.test_kafka_operations import NAMES, Run
 
@@ -132,6 +132,25 @@ def test_what_decides_on_a_change_is_read_right_before_it():
         with step(made, ONE, 2):
             read(NOW)
             assert len(made.asked(ONE)) == 2
+
+
+@pytest.mark.parametrize(("due", "commands"), [(False, 1), (True, 2)])
+def test_an_earlier_answer_settles_only_that_nothing_changes(due, commands):
+    with run(executing=True) as made:
+        with step(made, ONE, 1):
+            recall(NOW)
+        with step(made, ONE, 2):
+            assert settled(NOW, "it", lambda _: due) == ["it is"]
+            assert len(made.asked(ONE)) == commands
+
+
+def test_a_host_is_asked_once_before_its_change_while_others_are_changed():
+    with run(executing=True) as made:
+        with step(made, TWO, 1):
+            forget()
+        with step(made, ONE, 1):
+            assert settled(NOW, "it", lambda _: True) == ["it is"]
+            assert len(made.asked(ONE)) == 1
 
 
 def test_another_host_can_be_asked():

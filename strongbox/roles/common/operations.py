@@ -7,7 +7,9 @@ import difflib
 import json
 import secrets
 import shlex
-from collections.abc import Callable, Generator, Mapping, Sequence
+from collections.abc import Callable, Generator, Iterable, Mapping, Sequence
+from functools import partial
+from itertools import groupby, islice
 from pathlib import PurePosixPath
 from typing import Any, TypeVar
 
@@ -44,12 +46,22 @@ from strongbox.roles.common.plan import (
     PlanError,
     plan_paths,
 )
-from strongbox.roles.common.readings import Question, ask, forget, held, question, read, recall
+from strongbox.roles.common.readings import (
+    Question,
+    ask,
+    forget,
+    held,
+    question,
+    read,
+    recall,
+    remembered,
+)
 from strongbox.roles.common.redact import mask
 from strongbox.roles.common.systems import System, system_of, unserved
 
 T = TypeVar("T")
 Commands = Generator[StringCommand | FunctionCommand | FileUploadCommand, None, None]
+_MOST_JOINED = 50  # an argument has 128 KiB at most
 
 
 def in_run(name: str) -> bool:
@@ -105,8 +117,8 @@ def settled(question: Question[T], what: str, due: Callable[[T], bool]) -> T:
     :param what: is asked, for an error.
     :param due: whether something has to change.
     """
-    seen = known(recall(question), what)
-    return known(read(question), what) if due(seen) else seen
+    seen = remembered(question)
+    return known(read(question), what) if seen is None or due(seen) else seen
 
 
 def showing_changes() -> bool:
@@ -226,9 +238,30 @@ def observed(paths: Sequence[str], now: bool = False, name: str = "") -> Mapping
     :param now: to decide on a change.
     :param name: of the host; the present one's when there is none.
     """
-    whole = (seen for seen in held(path_states, name) if not now and seen.keys() >= set(paths))
+    if not now and (seen := _held_paths(paths, name)):
+        return seen
     look = read if now else recall
-    return next(whole, None) or known(look(paths_question(paths), name), ", ".join(paths[:3]))
+    return known(look(paths_question(paths), name), ", ".join(paths[:3]))
+
+
+def _held_paths(paths: Sequence[str], name: str = "") -> Mapping[str, PathState] | None:
+    return next((seen for seen in held(path_states, name) if seen.keys() >= set(paths)), None)
+
+
+def _settled_paths(
+    paths: Sequence[str], due: Callable[[Mapping[str, PathState]], object]
+) -> Mapping[str, PathState]:
+    """As `settled`, of paths that may be known with others."""
+    seen = _held_paths(paths)
+    return observed(paths, now=True) if seen is None or due(seen) else seen
+
+
+def _in_one(commands: Iterable[StringCommand]) -> Commands:
+    """Those that follow one another and are sent nothing as one, which ends at the first that
+    fails: each command costs a session of SSH, and sudo."""
+    for is_sent, some in groupby(commands, lambda item: bool(item.connector_arguments)):
+        while joined := [*islice(some, 1 if is_sent else _MOST_JOINED)]:
+            yield joined[0] if is_sent else StringCommand(*joined, _separator=" && ")
 
 
 @operation()
@@ -241,11 +274,9 @@ def managed_paths(
     + wanted: folders before the files in them
     + after: commands that run when anything was changed, such as ``systemctl daemon-reload``
     """
-    paths = [item.path for item in wanted]
+    plan = partial(plan_paths, wanted)
     try:
-        steps = plan_paths(wanted, observed(paths)) and plan_paths(
-            wanted, observed(paths, now=True)
-        )
+        steps = plan(_settled_paths([item.path for item in wanted], plan))
     except PlanError as error:
         raise refuse(str(error)) from None
     if not steps:
@@ -254,15 +285,17 @@ def managed_paths(
     forget()
     if showing_changes():
         _describe(steps)
-    for step in steps:
-        item = step.item
-        if isinstance(item, ManagedFile):
-            rewrite = step.write or item.owner != "root"
-            yield write_command(item) if rewrite else attributes_command(item)
-        else:
-            yield directory_command(item) if step.write else attributes_command(item)
+    yield from _in_one(map(_change_command, steps))
     for command in after:
         yield StringCommand(command)
+
+
+def _change_command(step: Change) -> StringCommand:
+    item = step.item
+    if isinstance(item, ManagedFile):
+        rewrite = step.write or item.owner != "root"
+        return write_command(item) if rewrite else attributes_command(item)
+    return directory_command(item) if step.write else attributes_command(item)
 
 
 def system(name: str = "") -> System:
@@ -310,6 +343,12 @@ def install_command(packages: Sequence[str]) -> str:
     return system().manager.install(packages)
 
 
+_ADD_ACCOUNT = (
+    "useradd --system --user-group --no-create-home --home-dir /nonexistent "
+    "--shell /usr/sbin/nologin"
+)
+
+
 @formerly("packages", "accounts", "paths")
 @operation()
 def host_base(packages: Sequence[str], accounts: Sequence[str]) -> Commands:
@@ -328,10 +367,7 @@ def host_base(packages: Sequence[str], accounts: Sequence[str]) -> Commands:
         yield StringCommand(install_command(missing))
     for account in absent:
         changing(f"make system account {account}")
-        yield StringCommand(
-            "useradd --system --user-group --no-create-home --home-dir /nonexistent "
-            f"--shell /usr/sbin/nologin {account}"
-        )
+    yield from _in_one(StringCommand(_ADD_ACCOUNT, account) for account in absent)
 
 
 def lock_lost(of: Any) -> bool:
@@ -423,7 +459,8 @@ def installed_archive(archive: Archive) -> Commands:
     """
     held = archive.held
     # The folder appears by one rename after the digest was checked, so being there is being whole.
-    if any(observed([held], now)[held].kind is not Kind.ABSENT for now in (False, True)):
+    seen = _settled_paths([held], lambda seen: seen[held].kind is Kind.ABSENT)
+    if seen[held].kind is not Kind.ABSENT:
         if showing_changes():
             _warn_of_old_zookeeper(archive)
         host.noop(f"{archive.directory} is installed")

@@ -152,11 +152,16 @@ def read(question: Question[T], name: str = "") -> T | None:
     While the run is planned nothing is about to change, so this is the same as `recall`.
     """
     name = name or host.name
-    readings = _readings()
-    found = readings.find(name, question)
-    if not state.is_executing or (found is not None and found.step == _step()):
+    found = _readings().find(name, question)
+    if not state.is_executing or found is None or found.step == _step():
         return recall(question, name)
     return ask(question, name)
+
+
+def remembered(question: Question[T]) -> T | None:
+    """What the present host has answered since the last change. It is not asked."""
+    found = _readings().find(host.name, question)
+    return found.answer if found else None
 
 
 def held(function: Callable[..., T], name: str = "") -> list[T]:
