@@ -51,7 +51,7 @@ def record_stores_command(unit: str, digest: str) -> StringCommand:
 # that still works is waited for: the same one as before, with a quarter of a processor since. One
 # that is started again and again is not, nor one that would work for ever.
 _WAIT = """\
-began={now}; looked=$began; pid=; used=0; works=; why=
+began={now}; looked=$began; asked=0; pid=; used=0; works=; why=
 until {ready}; do
 now={now}
 if [ $((now - looked)) -ge {look_s} ]; then
@@ -62,7 +62,8 @@ why=; [ "$1" != T ] || why=", as it is frozen (systemctl kill --signal CONT {uni
 works=; [ "${{before% *}}" != "$pid" ] ||
 [ $((used - ${{before#* }})) -lt $(((now - looked) * {ticks} / 4)) ] || works=1
 looked=$now; fi
-failed=; ! systemctl is-failed --quiet {unit}.service || failed="has failed"
+failed=; [ $((now - asked)) -lt {failed_s} ] || {{ asked=$now
+! systemctl is-failed --quiet {unit}.service || failed="has failed"; }}
 if [ -n "$failed" ] || {{ [ $((now - began)) -ge {timeout_s} ] &&
 {{ [ -z "$works" ] || [ $((now - began)) -ge {most_s} ]; }}; }}; then
 journalctl --no-pager --quiet --output cat --lines 5 -u {unit}.service >&2
@@ -71,6 +72,7 @@ exit 1; fi
 sleep 0.4; done"""
 _TICKS = 100  # a second, in which Linux tells processes' time on every machine
 _LONGER = 6
+_FAILED_S = 3  # between two questions to systemd, which take processor time from the start
 
 
 #: Seconds for what runs beside a service to start, also on a host that has much else to do.
@@ -98,6 +100,7 @@ def start_commands(unit: str, verb: str, ready: str, timeout_s: int, hint: str) 
         timeout_s=timeout_s,
         most_s=timeout_s * _LONGER,
         look_s=min(20, timeout_s // 3),
+        failed_s=_FAILED_S,
         ticks=_TICKS,
         hint=hint,
     )

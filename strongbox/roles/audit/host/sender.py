@@ -16,5 +16,5 @@ def sends(unit: str, files: list[str]) -> bool:
     return (
         shown["ActiveState"] == "active"
         and shown["UnitFileState"] == "enabled"
-        and not any(is_older(shown["ActiveEnterTimestamp"], Path(file)) for file in files)
+        and not is_older(shown["ActiveEnterTimestamp"], *map(Path, files))
     )

@@ -8,6 +8,7 @@ import os
 import pwd
 import stat
 from collections.abc import Callable, Sequence
+from functools import cache
 from io import BufferedReader
 from typing import Any
 
@@ -40,6 +41,7 @@ def kind(mode: int) -> Kind:
     return kinds.get(stat.S_IFMT(mode), Kind.OTHER)
 
 
+@cache
 def named(look_up: Callable[[int], Sequence[Any]], number: int) -> str:
     """An account or group by its name, if it has one."""
     try:

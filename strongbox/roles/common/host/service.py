@@ -77,9 +77,13 @@ def unit_state(unit: str, *names: str) -> dict[str, str]:
     return dict(line.partition("=")[::2] for line in said.splitlines() if "=" in line)
 
 
-def is_older(time: str, file: Path) -> bool:
-    """:param time: as systemd shows it."""
-    return file.exists() and int(printed("date", "-d", time, "+%s")) < int(file.stat().st_mtime)
+def is_older(time: str, *files: Path) -> bool:
+    """Than any of them.
+
+    :param time: as systemd shows it.
+    """
+    written = [int(file.stat().st_mtime) for file in files if file.exists()]
+    return bool(written) and int(printed("date", "-d", time, "+%s")) < max(written)
 
 
 def started_with(unit: str) -> dict[str, str]:

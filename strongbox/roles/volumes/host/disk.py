@@ -34,6 +34,7 @@ KINDS = frozenset({"disk", "part", "lvm", "multipath", "loop"})
 WRONG_KEY, CHANGED, BUSY = 2, 3, 4
 #: What blkid ends with when it finds nothing, and when it finds several things.
 NOTHING, SEVERAL = 2, 8
+_PIECE = 1 << 16
 _DEVICES = Path("/sys/class/block")
 _MADE_BY = {"LVM": "lvm", "mpath": "multipath"}
 
@@ -207,7 +208,7 @@ class Disk:
             there=True,
             claimed=frozenset(uuid.rstrip(b"\0").decode("ascii", "replace") for uuid in claimed),
             digest=hashlib.sha256(head).hexdigest(),
-            image=hashlib.sha256(self.image()).hexdigest() if head[:4] == b"LUKS" else "",
+            image=self._image_digest() if head[:4] == b"LUKS" else "",
             signature=several if status == SEVERAL or "PTTYPE" in tags else tags.get("TYPE", ""),
             holders=self.inside("holders"),
             serial=self.serial,
@@ -217,21 +218,29 @@ class Disk:
         """Of both copies of the header."""
         return hashlib.sha256(self.read(0, 2 * AREA)).hexdigest()
 
-    def image(self) -> bytes:
-        """The header as a backup has it. luksFormat fills the room for further keyslots with random
-        bytes, 16 MiB that nothing compresses: only what belongs to a keyslot is kept, the rest is
-        zero."""
+    def _image_digest(self) -> str:
+        found = hashlib.sha256()
+        for piece in self.image():
+            found.update(piece)
+        return found.hexdigest()
+
+    def image(self) -> Iterator[bytes]:
+        """The header as a backup has it, in pieces. luksFormat fills the room for further keyslots
+        with random bytes, 16 MiB that nothing compresses: only what belongs to a keyslot is kept,
+        the rest is zero."""
         metadata = self.read(4096, AREA - 4096)
         room = re.search(rb'"keyslots_size":"(\d+)"', metadata)
         areas = re.findall(rb'"area":\{"type":"raw","offset":"(\d+)","size":"(\d+)"', metadata)
         kept = sorted((int(at), int(size)) for at, size in areas)
-        image = b""
+        end = 0
         for at, size in [(0, 2 * AREA), *kept, (2 * AREA + int(room[1] if room else 0), 0)]:
             # A header that is damaged can say anything.
-            if at < len(image) or at + size > 64 * MIB:
-                break
-            image = image.ljust(at, b"\0") + self.read(at, size)
-        return image
+            if at < end or at + size > 64 * MIB:
+                return
+            yield from (bytes(min(at - begin, _PIECE)) for begin in range(end, at, _PIECE))
+            piece = self.read(at, size)
+            yield piece
+            end = at + len(piece)
 
     def _with_zeros(self, seen: Seen, samples: int) -> Seen:
         """Reads the head, the mark behind it, blocks in equal distances, and the last 4 MiB."""

@@ -98,7 +98,7 @@ def try_key(device: str, digest: str, slot: str) -> None:
 def back_up(device: str, digest: str) -> None:
     """Prints a backup of the header, gzip and base64."""
     disk = header_of(device, digest)
-    packed = base64.b64encode(gzip.compress(disk.image(), 1)).decode()
+    packed = base64.b64encode(gzip.compress(b"".join(disk.image()), 1)).decode()
     check(disk, digest)
     print("\n".join(re.findall(".{1,65536}", packed)))
 
