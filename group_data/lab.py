@@ -47,8 +47,10 @@ kafka_start_timeout_s = min(86_400, int(100 * _count * _lab.pace))
 # Sessions bear half the speed, and longer ones make an outage longer.
 zookeeper_tick_time_ms = min(10_000, max(2000, int(1000 * _lab.pace)))
 zookeeper_init_limit = 60
+# Kafka would fill a third of the small heap with it at each start.
+kafka_config = {"log.cleaner.dedupe.buffer.size": 8 << 20}
 if _has_zookeeper:
-    kafka_config = {
+    kafka_config |= {
         "zookeeper.session.timeout.ms": 9 * zookeeper_tick_time_ms,
         "zookeeper.connection.timeout.ms": int(600_000 * _lab.pace),
     }

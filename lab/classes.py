@@ -24,6 +24,8 @@ ARCHIVES = {UML: "/usr/lib/lab/classes.jsa", NSPAWN: "/usr/lib/lab/as-found.jsa"
 _LOADED = "/srv/strongbox/{role}/logs/classes"
 #: Not the quick compiler alone, with which Java encrypts 8 MB a second instead of 500.
 OPTIMISED = "STRONGBOX_LAB_OPTIMISED"
+# Memory costs a guest most when it is first used, so new objects get the same again and again.
+_SHORT_LIVED = ("-XX:TieredStopAtLevel=1", "-Xmn24m")
 # The collector that has no threads of its own. Kafka copies each key store in memory and encrypts
 # its key again, which takes seconds with the quick compiler.
 _QUICK = (
@@ -35,7 +37,7 @@ _QUICK = (
 
 def java_options(lab: Lab, role: str) -> list[str]:
     """More options for the service *role* of this lab."""
-    compiler = [] if os.environ.get(OPTIMISED) else ["-XX:TieredStopAtLevel=1"]
+    compiler = () if os.environ.get(OPTIMISED) else _SHORT_LIVED
     if os.environ.get("STRONGBOX_LAB_CLASSES"):
         classes = [f"-XX:DumpLoadedClassList={_LOADED.format(role=role)}"]
     else:

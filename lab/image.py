@@ -56,6 +56,10 @@ systemctl mask -q apt-daily.timer apt-daily-upgrade.timer e2scrub_all.timer e2sc
   systemd-resolved.service systemd-timesyncd.service systemd-networkd-wait-online.service \
   systemd-logind.service systemd-homed.service \
   systemd-ask-password-console.path systemd-ask-password-wall.path prometheus-node-exporter.service
+# systemd runs these each time that it reads its units, and none has anything to do here.
+mkdir -p /etc/systemd/system-generators
+for name in debug getty gpt-auto hibernate-resume integritysetup rc-local run system-update sysv \
+  veritysetup; do ln -s /dev/null /etc/systemd/system-generators/systemd-$name-generator; done
 : >/etc/machine-id
 rm -f /etc/resolv.conf
 rm -rf /var/cache/apt/* /var/lib/apt/lists/* /usr/share/doc /usr/share/man
