@@ -14,6 +14,7 @@ from bench.hosts import packages
 from tests.examples import takes_long
 from tests.lab.conftest import Cluster, lab_beside, nothing_lost, provisioned
 from tests.lab.deviations import UPDATE
+from tests.lab.test_rotation import AT_ONCE, rotate
 from tests.lab.test_verify import VERIFY, answers
 
 pytestmark = takes_long
@@ -91,5 +92,13 @@ def test_a_host_like_ubuntu_keeps_its_memory_and_restarts_in_its_turn_alone(host
     said = hosts.ssh(UBUNTU, f"DEBIAN_FRONTEND=noninteractive {update}")
     assert "kafka.service" in said.partition("deferred")[2], said
     assert hosts.pids() == before
-    result = hosts.pyinfra("--json", deploy=VERIFY)
-    assert answers(json.loads(result.stdout), "finding") == {}
+
+
+def test_certificates_are_renewed_there_and_every_claim_holds(hosts: Cluster) -> None:
+    keys = "sha256sum /srv/strongbox/kafka/tls/internal.pem"
+    before, running = hosts.ssh(UBUNTU, keys), hosts.pids()
+    rotate(hosts, "--data", "rotate=leaf", *AT_ONCE)
+    assert hosts.ssh(UBUNTU, keys) != before
+    assert hosts.pids() == running
+    report = json.loads(hosts.pyinfra("--json", deploy=VERIFY).stdout)
+    assert answers(report, "finding") == answers(report, "could not tell") == {}

@@ -1,5 +1,6 @@
 """A small cluster on hosts that stand for Red Hat's: dnf and rpm with packages that are only names,
-Python 3.9, and sudo as it is set up there. node_exporter comes as an archive."""
+Python 3.9, and sudo as it is set up there. node_exporter comes as an archive. One broker has
+SELinux enforcing: Debian's policy, as there is no other to be had here."""
 
 from __future__ import annotations
 
@@ -44,6 +45,35 @@ printf 'ID="rhel"\nVERSION_ID="9.6"\nPRETTY_NAME="Like RHEL 9.6"\n' >/etc/os-rel
 echo 'Defaults secure_path = /sbin:/bin:/usr/sbin:/usr/bin' >/etc/sudoers.d/zz-redhat
 python3 --version
 """
+ENFORCING = "kafka2"
+POLICY = ("selinux-policy-default", "policycoreutils", "selinux-utils")
+WITH_POLICY = r"""
+set -e
+mkdir -p /etc/selinux /var/tmp/policy
+printf 'SELINUX=permissive\nSELINUXTYPE=default\n' >/etc/selinux/config
+base64 -d | tar -C /var/tmp/policy -xf -
+DEBIAN_FRONTEND=noninteractive apt-get install -qq -y /var/tmp/policy/*.deb >/dev/null
+rm -r /var/tmp/policy
+"""
+# The lab writes some files as a host boots, before there is a policy. So it is enforced once these
+# have their labels, and before anybody can log in.
+LABEL = r"""
+set -e
+cat >/etc/systemd/system/enforce.service <<'END'
+[Unit]
+Before=ssh.service
+[Service]
+Type=oneshot
+ExecStart=restorecon -RF /etc/hostname /etc/hosts /etc/ssh /etc/systemd/network /home
+ExecStart=setenforce 1
+[Install]
+RequiredBy=ssh.service
+END
+systemctl enable --quiet enforce
+contexts=/etc/selinux/default/contexts/files/file_contexts
+echo '/usr/lib/lab/(init|disk) -- system_u:object_r:bin_t:s0' >$contexts.local
+setfiles -F -e /proc -e /sys -e /dev -e /run -e /usr/lib/lab/host $contexts /
+"""
 
 
 def stand_in(folder: Path) -> str:
@@ -84,8 +114,14 @@ def redhat(tmp_path_factory: pytest.TempPathFactory) -> Iterator[tuple[Cluster, 
     try:
         cluster.up("--driver", "uml", "--controllers", "1", "--brokers", "2", release=KAFKA_4)
         archive = archived(cluster, folder)
+        cluster.ssh(ENFORCING, WITH_POLICY, stdin=base64.b64encode(packages(*POLICY)).decode())
         said = cluster.everywhere(AS_REDHAT, stdin=stand_in(folder))
         assert set(said.values()) == {"Python 3.9.2\n"}
+        cluster.ssh(ENFORCING, LABEL)
+        cluster.tool("reboot", ENFORCING)
+        # What it wrote as it went down has no labels.
+        cluster.ssh(ENFORCING, "restorecon -RF /etc /root /var")
+        assert cluster.ssh(ENFORCING, "getenforce") == "Enforcing\n"
         yield cluster, ["--data", f"metrics_archive={archive}"]
     finally:
         cluster.down()
@@ -101,6 +137,7 @@ def run(redhat: tuple[Cluster, list[str]], deploy: str, *options: str) -> str:
 def every_claim_holds(redhat: tuple[Cluster, list[str]]) -> None:
     report = json.loads(run(redhat, VERIFY, "--json"))
     assert answers(report, "finding") == answers(report, "could not tell") == {}
+    assert redhat[0].ssh(ENFORCING, "getenforce") == "Enforcing\n"
 
 
 def test_a_cluster_comes_up_and_every_claim_holds(redhat: tuple[Cluster, list[str]]) -> None:
