@@ -10,7 +10,7 @@ export MAVEN_OPTS ?= -XX:TieredStopAtLevel=1 -XX:+UseSerialGC
 # With it set, every process would compile all that it imports.
 unexport PYTHONDONTWRITEBYTECODE
 
-.PHONY: help tools python packages fetched prerequisites lab lab-down check libraries \
+.PHONY: help tools python fetched for-lab prerequisites lab lab-down check libraries \
   test-libraries test test-hosts test-long bench lock vagrant vagrant-box vagrant-down \
   vagrant-prerequisites
 
@@ -58,17 +58,17 @@ $(STAMP): requirements.lock pyproject.toml libraries/python/pyproject.toml | pyt
 
 tools: $(STAMP)
 
-packages: python
-	@python3 lab/prerequisites.py
-
-fetched: packages
+fetched: python
 	@python3 -m lab.fetch
 
 # What waits for the network, beside what keeps a processor busy.
-prerequisites:
+for-lab:
 	@$(MAKE) --no-print-directory -j2 $(STAMP) fetched
 
-lab: prerequisites
+prerequisites: for-lab
+	@python3 lab/prerequisites.py
+
+lab: for-lab
 	@$(BIN)/python -m lab run
 
 lab-down: $(STAMP)
@@ -95,7 +95,7 @@ libraries: $(STAMP)
 
 # What uses Maven comes one after the other.
 KAFKA_4 := .lab/dist/kafka_2.13-4.4.0.tgz
-$(KAFKA_4): | $(STAMP) fetched
+$(KAFKA_4): | $(STAMP) prerequisites
 	@$(BIN)/python -m lab.dist --release 4.4.0 >/dev/null
 
 test-libraries: $(STAMP) | $(KAFKA_4)
@@ -114,8 +114,7 @@ define on_labs
 endef
 
 # At the same time, as tests on hosts often wait for these.
-test:
-	@$(MAKE) --no-print-directory -j2 $(STAMP) packages
+test: prerequisites
 	@$(MAKE) --no-print-directory -j4 test-hosts check test-libraries
 
 test-hosts: $(STAMP) | $(KAFKA_4)
@@ -137,7 +136,7 @@ IN_volumes := volumes_hosts
 IN_kraft := kraft
 IN_operations := moves patches adopt
 IN_migration := migration
-IN_systems := redhat selinux
+IN_systems := redhat
 IN_boot := volumes_boot volumes_key_life debian13 custody
 PARTS := lab rotation kills rolling kraft operations migration claims volumes boot systems
 IN_cluster := $(filter-out $(foreach part,$(PARTS),$(IN_$(part))), \

@@ -1,7 +1,7 @@
-"""Fetches at once what new hosts are made from: ``python3 -m lab.fetch``.
+"""Installs what runs hosts, and fetches what they are made from: ``python3 -m lab.fetch``.
 
-`lab up` does the same when it was not done. This needs the standard library only, so it can go on
-while the virtual environment is made.
+`lab up` fetches the same when it was not done. This needs the standard library only, so it can go
+on while the virtual environment is made.
 """
 
 from __future__ import annotations
@@ -9,10 +9,9 @@ from __future__ import annotations
 import sys
 from collections.abc import Callable
 from concurrent.futures import Future, ThreadPoolExecutor
-from functools import partial
 from pathlib import Path
 
-from lab import image, kernel
+from lab import image, kernel, prerequisites
 from lab.dist import __main__ as dist
 from lab.state import LabError, current
 
@@ -29,15 +28,18 @@ def kafka(archives: Path, say: Callable[[str], None], release: dist.Release = di
 
 
 def main() -> None:
-    say = partial(print, flush=True)
+    def say(line: str) -> None:
+        print(f"{line}\n", end="", flush=True)  # whole, though several threads speak
+
     try:
         lab = current()
+        prerequisites.main(prerequisites.IMAGE)
         with ThreadPoolExecutor(3) as pool:
-            parts: list[Future[object]] = [
-                pool.submit(image.build, lab.images, say),
-                pool.submit(kernel.fetch, lab.archives, say),
-                pool.submit(kafka, lab.archives, say),
-            ]
+            # It takes longest, so it begins before the other packages are there.
+            parts: list[Future[object]] = [pool.submit(image.build, lab.images, say)]
+            prerequisites.main(prerequisites.LAB)
+            parts.append(pool.submit(kernel.fetch, lab.archives, say))
+            parts.append(pool.submit(kafka, lab.archives, say))
         for part in parts:
             part.result()
     except LabError as error:

@@ -1,4 +1,4 @@
-"""Debian packages that a machine with a lab needs: ``python3 lab/prerequisites.py``. With ``check``
+"""Debian packages that the lab and all tests need: ``python3 lab/prerequisites.py``. With ``check``
 after it those of ``make check`` alone, with ``vagrant`` those for virtual machines too.
 
 Standard library only, as it runs before the virtual environment exists.
@@ -13,7 +13,23 @@ import subprocess
 import sys
 from collections.abc import Mapping
 
-# Program -> package that has it. A JDK, not a JRE: tests have Java read the stores.
+# Program -> package that has it. The first is all that the hosts' image waits for.
+IMAGE = {"mmdebstrap": "mmdebstrap"}
+LAB = IMAGE | {
+    "ssh": "openssh-client",
+    "ssh-keygen": "openssh-client",
+    "java": "default-jre-headless",
+    "mvn": "maven",
+    "systemd-nspawn": "systemd-container",
+    "linux.uml": "user-mode-linux",
+    "uml_mconsole": "uml-utilities",
+    "patchelf": "patchelf",
+    "mke2fs": "e2fsprogs",
+    "ip": "iproute2",
+    "nsenter": "util-linux",
+    "mount": "mount",
+}
+# A JDK, not a JRE: tests have Java read the stores.
 CHECK = {
     "ssh-keygen": "openssh-client",
     "openssl": "openssl",
@@ -28,29 +44,23 @@ CHECK = {
     "rpmbuild": "rpm",
     "createrepo_c": "createrepo-c",
 }
-PROGRAMS = CHECK | {
-    "systemd-nspawn": "systemd-container",
-    "linux.uml": "user-mode-linux",
-    "uml_mconsole": "uml-utilities",
-    "patchelf": "patchelf",
-    "mmdebstrap": "mmdebstrap",
-    "mke2fs": "e2fsprogs",
-    "ip": "iproute2",
-    "nsenter": "util-linux",
-    "mount": "mount",
-    "ssh": "openssh-client",
-    "tcpdump": "tcpdump",
-    "strace": "strace",
-    # What the volumes role runs on hosts; its tests run it on loop devices of this machine.
-    "mkfs.xfs": "xfsprogs",
-    "mkfs.ext4": "e2fsprogs",
-    "sgdisk": "gdisk",
-    "sfdisk": "fdisk",
-    # For tests: a client of Kafka; a TPM, and what systemd asks it with.
-    "kcat": "kcat",
-    "swtpm": "swtpm",
-    "tpm2_getrandom": "tpm2-tools",
-}
+PROGRAMS = (
+    LAB
+    | CHECK
+    | {
+        "tcpdump": "tcpdump",
+        "strace": "strace",
+        # What the volumes role runs on hosts; its tests run it on loop devices of this machine.
+        "mkfs.xfs": "xfsprogs",
+        "mkfs.ext4": "e2fsprogs",
+        "sgdisk": "gdisk",
+        "sfdisk": "fdisk",
+        # For tests: a client of Kafka; a TPM, and what systemd asks it with.
+        "kcat": "kcat",
+        "swtpm": "swtpm",
+        "tpm2_getrandom": "tpm2-tools",
+    }
+)
 # Beside those, of the machines under Vagrant; only ``make vagrant`` and its like ask for them.
 VAGRANT = {
     "vagrant": "vagrant-libvirt",  # depends on vagrant

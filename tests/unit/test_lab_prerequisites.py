@@ -52,6 +52,13 @@ def test_each_package_once(machine):
     ]
 
 
+def test_a_lab_waits_for_nothing_that_only_tests_need(machine):
+    machine.clear()
+    needed = prerequisites.missing(prerequisites.LAB)
+    assert {"mmdebstrap", "maven"} <= {*needed}
+    assert not {"default-jdk-headless", "dnf", "swtpm"} & {*needed}
+
+
 def test_what_virtual_machines_need_is_installed_for_them_only(machine, apt):
     prerequisites.main()
     assert apt == []
