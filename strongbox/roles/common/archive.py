@@ -21,10 +21,12 @@ from strongbox.roles.common.text import decode
 SOFTWARE = "/opt/strongbox"
 DIST_DIR = f"{SOFTWARE}/dist"
 #: Shell that prints what is in the present folder, as `record` has it. The times come first: a
-#: file that changes meanwhile must not have its new one beside its old digest.
+#: file that changes meanwhile must not have its new one beside its old digest. A link may have
+#: none, so links come one by one.
 LISTING = (
-    "changed=$(find . ! -type d -printf '%C@\\n') && find . ! -type d -exec sha256sum {} + | "
-    "{ echo \"$changed\" | paste -d ' ' - /dev/fd/3; } 3<&0"
+    "{ changed=$(find . -type f -printf '%C@\\n') && find . -type f -exec sha256sum {} + | "
+    "{ echo \"$changed\" | paste -d ' ' - /dev/fd/3; } 3<&0 && "
+    "find . ! -type d ! -type f -printf '%C@ ' -exec sha256sum {} \\; ; }"
 )
 _HEX = re.compile(r"[0-9a-f]{128}")
 _DIGEST = re.compile(rf"\b{_HEX.pattern}\b")
