@@ -84,6 +84,26 @@ def test_one_that_cannot_be_reached_is_not_healthy(asked):
     assert "refused" in worker.problem("localhost:1", identity)
 
 
+def test_stores_are_opened_once_for_all_workers(asked, monkeypatch):
+    server, identity = asked
+    monkeypatch.setattr(Answers, "said", {"/health": (200, b"{}")})
+    opened, real = [], subprocess.run
+
+    def run(command, **more):
+        opened.append(command[command.index("-in") + 1])
+        return real(command, **more)
+
+    monkeypatch.setattr(subprocess, "run", run)
+    assert [*worker.unwell([server, "localhost:1", server], identity)] == ["localhost:1"]
+    assert opened == identity[:2]
+
+
+def test_who_cannot_open_its_stores_knows_of_no_healthy_worker(asked):
+    server, (keystore, *others) = asked
+    said = worker.unwell([server], [f"{keystore}.gone", *others])
+    assert said == {server: f"openssl cannot read {keystore}.gone"}
+
+
 @pytest.mark.parametrize(("status", "refused"), [(403, True), (200, False)])
 def test_a_strangers_answer_tells_whether_the_port_is_guarded(asked, monkeypatch, status, refused):
     server, identity = asked

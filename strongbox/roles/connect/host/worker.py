@@ -2,15 +2,13 @@
 
 from __future__ import annotations
 
-import json
 from dataclasses import dataclass
-from http.client import HTTPException, HTTPSConnection
 from pathlib import Path
 
 from strongbox.roles.common.host.service import Service, service
-from strongbox.roles.common.peer import context, trust
+from strongbox.roles.connect.host.caller import Caller, message_in
 
-_ANSWERS_S, _MOST_READ = 10, 10_000
+_ANSWERS_S = 10
 _OK, _FORBIDDEN = 200, 403
 
 
@@ -33,13 +31,21 @@ def worker(unit: str, stores: list[str], data: str, own: str, identity: list[str
 
 def unwell(servers: list[str], identity: list[str]) -> dict[str, str]:
     """Those that are not healthy, by ``host:port``, with what they say."""
-    return {server: why for server in servers if (why := problem(server, identity))}
+    try:
+        caller = Caller(*identity)
+    except OSError as error:
+        return dict.fromkeys(servers, str(error))
+    return {server: why for server in servers if (why := _illness(caller, server))}
 
 
 def problem(server: str, identity: list[str]) -> str:
     """Empty for a worker that serves, and knows its connectors."""
+    return unwell([server], identity).get(server, "")
+
+
+def _illness(caller: Caller, server: str) -> str:
     try:
-        status, said = answer(server, identity, "/health")
+        status, said = caller.request(server, "GET", "/health", _ANSWERS_S)
     except OSError as error:
         return str(error) or type(error).__name__
     return "" if status == _OK else _told(status, said)
@@ -50,33 +56,11 @@ def refuses(server: str, identity: list[str]) -> bool:
 
     :raises OSError: when it does not tell.
     """
-    status, said = answer(server, identity, "/connectors")
+    status, said = Caller(*identity).request(server, "GET", "/connectors", _ANSWERS_S)
     if status not in (_OK, _FORBIDDEN):
         raise OSError(f"{server}: {_told(status, said)}")
     return status == _FORBIDDEN
 
 
-def answer(server: str, identity: list[str], path: str) -> tuple[int, bytes]:
-    """
-    :raises OSError: when there is none.
-    """
-    keystore, truststore, password = identity
-    name, _, port = server.rpartition(":")
-    using = context(keystore, password)
-    trust(using, truststore, password)
-    connection = HTTPSConnection(name, int(port), context=using, timeout=_ANSWERS_S)
-    try:
-        connection.request("GET", path)
-        said = connection.getresponse()
-        return said.status, said.read(_MOST_READ)
-    except HTTPException as error:
-        raise OSError(f"{server}: {type(error).__name__}") from None
-    finally:
-        connection.close()
-
-
-def _told(status: int, said: bytes) -> str:
-    try:
-        return str(json.loads(said)["message"])[:200]
-    except (ValueError, KeyError, TypeError):
-        return f"it answers with {status}"
+def _told(status: int, said: object) -> str:
+    return message_in(said)[:200] or f"it answers with {status}"

@@ -6,13 +6,12 @@ import json
 import ssl
 import time
 from collections.abc import Collection, Iterable, Mapping
-from http.client import HTTPException, HTTPSConnection
 from itertools import cycle
 from pathlib import Path
 from typing import Any, NamedTuple
 from urllib.parse import quote
 
-from strongbox.roles.common.peer import context, trust
+from strongbox.roles.connect.host.caller import Caller, message_in
 
 # Workers agree anew after each change, and until then they refuse, or forward in vain.
 _PASSING = (409, 503, 504)
@@ -46,31 +45,16 @@ class Rest:
     def __init__(self, question: Question) -> None:
         self.question = question
         store = question.store
-        self._tls = context(f"{store}.p12", f"{store}.password")
-        trust(self._tls, f"{store}-trust.p12", f"{store}.password")
+        self._caller = Caller(f"{store}.p12", f"{store}-trust.p12", f"{store}.password")
 
     def once(
         self, at: str, method: str, path: str, body: object = None, within_s: float = _ANSWERS_S
     ) -> Any:
         """:raises OSError, Refused:"""
-        host, _, port = at.rpartition(":")
-        connection = HTTPSConnection(host, int(port), context=self._tls, timeout=within_s)
-        try:
-            sent = None if body is None else json.dumps(body)
-            connection.request(method, path, sent, {"Content-Type": "application/json"})
-            answer = connection.getresponse()
-            text = answer.read().decode(errors="replace")
-        except HTTPException as error:
-            raise OSError(f"{host}:{port} ended its answer: {error}") from None
-        finally:
-            connection.close()
-        try:
-            said = json.loads(text) if text.strip() else None
-        except ValueError:
-            said = {"message": text[:300]}
-        if answer.status >= 300:
-            why = said.get("message") if isinstance(said, dict) else None
-            raise Refused(answer.status, why or f"{method} {path} is answered with {answer.status}")
+        status, said = self._caller.request(at, method, path, within_s, body)
+        if status >= 300:
+            why = said[:300] if isinstance(said, str) else message_in(said)
+            raise Refused(status, why or f"{method} {path} is answered with {status}")
         return said
 
     def __call__(self, method: str, path: str, body: object = None) -> Any:

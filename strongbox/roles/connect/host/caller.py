@@ -1,0 +1,50 @@
+"""Requests to the REST ports of workers."""
+
+from __future__ import annotations
+
+import json
+from http.client import HTTPException, HTTPSConnection
+from typing import Any
+
+from strongbox.roles.common.peer import context, trust
+
+
+class Caller:
+    """Opens its stores once, for any number of requests: each time takes two runs of openssl.
+
+    :param password: path of the file that holds it.
+    :raises OSError: when a file cannot be read, or is none of its kind.
+    """
+
+    def __init__(self, keystore: str, truststore: str, password: str) -> None:
+        self._tls = context(keystore, password)
+        trust(self._tls, truststore, password)
+
+    def request(
+        self, server: str, method: str, path: str, within_s: float, body: object = None
+    ) -> tuple[int, Any]:
+        """The status, and what the answer says in JSON; its text where it is none.
+
+        :param server: ``host:port``.
+        :raises OSError: when there is no answer.
+        """
+        name, _, port = server.rpartition(":")
+        connection = HTTPSConnection(name, int(port), context=self._tls, timeout=within_s)
+        try:
+            sent = None if body is None else json.dumps(body)
+            connection.request(method, path, sent, {"Content-Type": "application/json"})
+            response = connection.getresponse()
+            text = response.read().decode(errors="replace")
+        except HTTPException as error:
+            raise OSError(f"{server} ended its answer: {type(error).__name__}") from None
+        finally:
+            connection.close()
+        try:
+            return response.status, json.loads(text)
+        except ValueError:
+            return response.status, text.strip()
+
+
+def message_in(said: object) -> str:
+    """Connect's own reason in an answer; empty when it gives none."""
+    return str(said.get("message") or "") if isinstance(said, dict) else ""
