@@ -51,9 +51,9 @@ def site(cluster: Cluster | None = None) -> None:
         boot.remove()
     install_software(here.archive)
     redaction.install(here.redactor, here.java, here.archive.libs)
-    hardening.record_software(here.hardening)
     for part in host.loop(here.parts):  # type: ignore[no-untyped-call]
         part.install()
+    hardening.record_software(here.hardening)
     barrier(name="barrier: hosts are prepared", label="hosts are prepared")
 
     distribute_stores(here.certificates)

@@ -269,6 +269,12 @@ class HostSite:
         return connectors.host(self.cluster, self.node)
 
     @property
+    def plugins(self) -> list[str]:
+        """Folders with what a worker runs beside Kafka."""
+        worker = self.connectors
+        return [item.directory for item in worker.plugins()] if worker else []
+
+    @property
     def zookeeper(self) -> ZookeeperHost | None:
         return self.running if isinstance(self.running, ZookeeperHost) else None
 

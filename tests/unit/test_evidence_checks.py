@@ -291,6 +291,9 @@ def test_software_is_compared_with_what_was_written_down():
         "/opt/strongbox/redaction/1b": "/etc/strongbox/redaction-1b.sha256",
         "/opt/strongbox/dist/0a-x-3.8.6": "/etc/strongbox/dist-0a-x-3.8.6.sha256",
     }
+    assert question(declared(command=[], plugins=["/opt/strongbox/plugins/2c/a"]))["installed"] == {
+        "/opt/strongbox/plugins/2c/a": "/etc/strongbox/plugins-2c-a.sha256"
+    }
     said = seen()
     said["installed"]["/opt/strongbox/dist/0a"]["recorded"] = False
     assert outcomes(said, Outcome.UNKNOWN) == {"files.software"}

@@ -7,7 +7,7 @@ from dataclasses import dataclass
 from functools import cached_property
 from typing import Any
 
-from strongbox.roles.common.archive import Archive
+from strongbox.roles.common.archive import Archive, record
 from strongbox.roles.common.claims import Check, RoleClaim
 from strongbox.roles.common.operations import installed_archive
 from strongbox.roles.common.part import Part
@@ -69,7 +69,8 @@ class Connectors(Part):
 
     @property
     def looked_at(self) -> Iterable[str]:
-        return [item.held for item in (self.host.plugins() if self.host else ())]
+        plugins = self.host.plugins() if self.host else ()
+        return [path for item in plugins for path in (item.held, record(item.directory))]
 
     @property
     def stores(self) -> Mapping[str, Store]:
