@@ -4,12 +4,12 @@ from __future__ import annotations
 
 import json
 from collections.abc import Collection, Mapping
+from functools import partial
 from pathlib import Path
 from typing import Any
 
 from strongbox.declared.cluster import Cluster, Node
 from strongbox.roles.common.archive import ArchiveError, resolve
-from strongbox.roles.common.session import options
 from strongbox.roles.common.settings import SettingsError
 from strongbox.roles.common.text import decode
 from strongbox.roles.connect.files import USER, Worker
@@ -118,8 +118,10 @@ def read(cluster: Cluster) -> Declared:
         for name, item in connectors.items()
     }
     files = {name: dict(item) for name, item in secrets.items() if item}
-    for name, key in _signing_keys(cluster, at.secrets).items():
-        files.setdefault(name, {})[SIGNING_KEY] = key
+    keys = _signing_keys(cluster, at.secrets)
+    for name, key in keys.items():
+        files.setdefault(name, {})[SIGNING_KEY] = key.decode()
+    record = cluster.authority_folder / identities.FOLDER
     there = [kept(name, at.secrets, USER, files) for name in workers(cluster)]
     numbers = {name: number(item[name] for item in there) for name in files}
     missing = {name for name in files for item in there if numbers[name] not in item[name]["same"]}
@@ -128,7 +130,7 @@ def read(cluster: Cluster) -> Declared:
         for name, item in connectors.items()
     }
     return Declared(
-        connectors=configs(cluster, numbers),
+        connectors=configs(cluster, numbers, keys),
         numbers=numbers,
         files=files,
         secrets={
@@ -138,6 +140,11 @@ def read(cluster: Cluster) -> Declared:
         complete=settings.complete,
         unjudged=sorted(name for name in missing if in_files[name]),
         places=places(settings.places, connectors),
+        unrecorded={
+            name: partial(signing_keys.record, record, name, key)
+            for name, key in keys.items()
+            if signing_keys.accepted(record, name, key) != signing_keys.accepted(record, name)
+        },
     )
 
 
@@ -165,12 +172,17 @@ def places(folder: str, connectors: Collection[str]) -> dict[str, Any]:
     return found
 
 
-def configs(cluster: Cluster, numbers: Mapping[str, int]) -> dict[str, dict[str, str]]:
-    """:param numbers: of connectors' secrets; see `plan.without_numbers` for who does not know."""
+def configs(
+    cluster: Cluster, numbers: Mapping[str, int], keys: Mapping[str, bytes] | None = None
+) -> dict[str, dict[str, str]]:
+    """
+    :param numbers: of connectors' secrets; see `plan.without_numbers` for who does not know.
+    :param keys: with which connectors sign, on record or not.
+    """
     at, found = place(cluster), {}
     for name, item in cluster.run_by_workers.items():
         its = numbers.get(name, 0)
-        messages = ApplicationMessages(cluster, name).settings(at.folder(name, its))
+        messages = ApplicationMessages(cluster, name, keys).settings(at.folder(name, its))
         if item.encrypted and not messages:
             raise SettingsError(
                 f"connectors: {name} is 'encrypted', and messages_topics names it neither among "
@@ -193,16 +205,11 @@ def configs(cluster: Cluster, numbers: Mapping[str, int]) -> dict[str, dict[str,
     return found
 
 
-def _signing_keys(cluster: Cluster, folder: str) -> dict[str, str]:
+def _signing_keys(cluster: Cluster, folder: str) -> dict[str, bytes]:
     """Of connectors that write encrypted messages: those that a worker has, or new ones."""
     encrypted = [name for name, item in cluster.run_by_workers.items() if item.encrypted]
     writers = [name for name in encrypted if ApplicationMessages(cluster, name).writes]
     found: dict[str, str] = {}
     for name in workers(cluster) if writers else ():
         found |= held(name, folder, USER, writers, SIGNING_KEY)
-    for writer in writers:
-        found.setdefault(writer, signing_keys.new().decode())
-        if not options().dry:
-            record = cluster.authority_folder / identities.FOLDER
-            signing_keys.record(record, writer, found[writer].encode())
-    return found
+    return {name: found[name].encode() if name in found else signing_keys.new() for name in writers}

@@ -34,11 +34,14 @@ _DECRYPT = {
 class ApplicationMessages:
     """
     :param name: its principal.
+    :param coming: signing keys that count as if they were on record, by writer.
     """
 
-    def __init__(self, cluster: Cluster, name: str) -> None:
+    def __init__(
+        self, cluster: Cluster, name: str, coming: Mapping[str, bytes] | None = None
+    ) -> None:
         settings = cluster.messages
-        self._settings, self.name = settings, name
+        self._settings, self.name, self._coming = settings, name, coming or {}
         self._record = cluster.authority_folder / identities.FOLDER
         self.writes, self.reads = files.written(settings, name), files.read(settings, name)
 
@@ -86,7 +89,10 @@ class ApplicationMessages:
     def _accepted(self) -> dict[str, list[str]]:
         topics = [self._settings.topics[topic] for topic in self.reads]
         writers = dict.fromkeys(writer for topic in topics for writer in topic.writers)
-        return {writer: signing_keys.accepted(self._record, writer) for writer in writers}
+        return {
+            writer: signing_keys.accepted(self._record, writer, self._coming.get(writer))
+            for writer in writers
+        }
 
 
 def other_use(cluster: Cluster, key: str) -> str:

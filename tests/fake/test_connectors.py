@@ -3,6 +3,7 @@
 import json
 
 import pytest
+from pyrage import x25519
 
 from tests.fake.conftest import ended
 from tests.unit.tls_support import canary
@@ -56,6 +57,29 @@ def test_the_difference_is_shown_and_no_secret(inventory, pyinfra, workers):
 def test_a_refusal_comes_before_any_change(inventory, pyinfra, workers):
     answer(inventory, changes=["+ connector shop-db"], refused=["shop-db: topic is missing"])
     ended(pyinfra(inventory, CONNECTORS, "-y"), 1, "shop-db: topic is missing", "Nothing was chang")
+
+
+def test_a_signing_key_is_on_record_once_workers_have_it(inventory, pyinfra, workers, tmp_path):
+    topics = {"shop.orders": {"keys": ["age:a"], "writers": ["shop-db"], "readers": ["billing"]}}
+    inventory.everywhere(
+        connectors={"shop-db": SHOP | {"encrypted": True}},
+        messages_topics=topics,
+        messages_age_recipients={"a": [str(x25519.Identity.generate().to_public())]},
+        messages_age_identity_file="/etc/reader.age",
+        tls_authority_dir=str(tmp_path / "ca"),
+    )
+    (tmp_path / "ca/fake").mkdir(parents=True)
+
+    def recorded(code, option, *said, **changed):
+        answer(inventory, changes=["+ connector shop-db"], **changed)
+        for name in ("connect1", "connect2"):
+            inventory.data(name)["fake_responses"][f"held {SECRETS}"] = "{}"
+        ended(pyinfra(inventory, CONNECTORS, option), code, *said)
+        return [path.name for path in (tmp_path / "ca").rglob("writer-*")]
+
+    assert recorded(1, "-y", "Nothing was changed", refused=["shop-db: topic is missing"]) == []
+    assert recorded(0, "--dry", "record the signing key of shop-db") == []
+    assert recorded(0, "-y") == ["writer-shop-db.pem"]
 
 
 def test_every_worker_gets_the_secrets(inventory, pyinfra, workers):

@@ -3,9 +3,11 @@
 import datetime
 
 import pytest
+from pyrage import x25519
 
 from strongbox.declared.cluster import Declared, load
 from strongbox.roles.common.settings import SettingsError
+from strongbox.roles.messages import signing_keys
 from strongbox.roles.tls import identities, leaf
 from strongbox.roles.tls.leaf import AuthorityName
 from strongbox.site import fleet, name_problem, user_problems
@@ -48,6 +50,24 @@ def test_a_connector_shows_its_own_certificate():
 def test_one_that_encrypts_is_a_writer_or_reader():
     with pytest.raises(SettingsError, match="names it neither among 'writers' nor"):
         configs(cluster(connectors={"shop-db": SOURCE | {"encrypted": True}}), {})
+
+
+def test_readers_are_told_a_signing_key_as_they_will_be_once_it_is_on_record(tmp_path):
+    topic = {"keys": ["age:a"], "writers": ["shop-db"], "readers": ["copy"]}
+    sink = {"class": "a.Sink", "consumes": ["shop.orders"], "encrypted": True}
+    declared = cluster(
+        connectors={"shop-db": SOURCE | {"encrypted": True}, "copy": sink},
+        messages_topics={"shop.orders": topic},
+        messages_age_recipients={"a": [str(x25519.Identity.generate().to_public())]},
+        messages_age_identity_file="/etc/reader.age",
+        tls_authority_dir=str(tmp_path),
+    )
+    declared.authority_folder.mkdir()
+    key = signing_keys.new()
+    without, planned = configs(declared, {}), configs(declared, {}, {"shop-db": key})
+    assert not [*declared.authority_folder.iterdir()]
+    signing_keys.record(declared.authority_folder / identities.FOLDER, "shop-db", key)
+    assert without != planned == configs(declared, {})
 
 
 def test_a_mirror_is_told_both_clusters(tmp_path):

@@ -14,6 +14,7 @@ from strongbox.roles.connectors.operations import (
     compared,
     connectors,
     old_secrets,
+    recorded_keys,
     secrets,
 )
 
@@ -39,6 +40,8 @@ def declare(workers: Mapping[str, Question], group: str, read: Callable[[], Decl
         secrets(name="Connectors: secrets", folder=folder, group=group, declared=declared)
     barrier(name="barrier: secrets are in place", label="secrets are in place")
     if host.name == first:
+        # Only now, so that no key is on record that a refused or killed run took with it.
+        recorded_keys(name="Connectors: signing keys", declared=declared)
         connectors(
             name="Connectors: as declared", question=workers[first], declared=declared, found=found
         )

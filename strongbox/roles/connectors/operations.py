@@ -3,13 +3,13 @@
 from __future__ import annotations
 
 import json
-from collections.abc import Mapping, Sequence
+from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass, field
 from pathlib import Path
 from typing import Any
 
 from pyinfra import host, inventory, logger
-from pyinfra.api.command import StringCommand
+from pyinfra.api.command import FunctionCommand, StringCommand
 from pyinfra.api.exceptions import OperationError
 from pyinfra.api.operation import operation
 
@@ -40,6 +40,8 @@ class Declared:
     :param secrets: those of them that are settings, which the connector judges before.
     :param unjudged: connectors whose settings name files that are still to be written.
     :param places: see `plan.Wanted`.
+    :param unrecorded: for each connector whose signing key readers do not accept yet, what puts it
+        on record.
     """
 
     connectors: Mapping[str, Config]
@@ -49,6 +51,7 @@ class Declared:
     complete: bool = False
     unjudged: Sequence[str] = ()
     places: Mapping[str, Any] = field(default_factory=dict)
+    unrecorded: Mapping[str, Callable[[], None]] = field(default_factory=dict, repr=False)
 
     def sent(self) -> str:
         names = ("connectors", "complete", "secrets", "unjudged", "places")
@@ -94,6 +97,28 @@ def secrets(folder: str, group: str, declared: Declared) -> Commands:
     changing(f"write the secrets of {few(due)}")
     sent = {"numbers": declared.numbers, "files": declared.files}
     yield StringCommand(keep_command("write", folder, group), _stdin=json.dumps(sent))
+
+
+@operation()
+def recorded_keys(declared: Declared) -> Commands:
+    """Has readers accept the signing keys that workers have; on the operator's machine."""
+    if not declared.unrecorded:
+        host.noop("connectors' signing keys are on record")
+        return
+    changing(f"record the signing key of {few([*declared.unrecorded])}")
+    yield FunctionCommand(_record, (declared,), {})
+
+
+def _record(state: Any, host: Any, declared: Declared) -> bool:
+    """For FunctionCommand, which takes False for a failure."""
+    for name, record in declared.unrecorded.items():
+        try:
+            record()
+        except OSError as error:
+            said = f"the signing key of {name} is not on record: {error}. Mend that, and run again"
+            host.log(said, logger.error)
+            return False
+    return True
 
 
 @operation()

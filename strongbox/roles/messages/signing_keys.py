@@ -39,6 +39,23 @@ def new() -> bytes:
 
 def record(folder: Path, writer: str, private: bytes) -> None:
     """Has readers accept a key, beside those that they accept already."""
+    keys = _with(folder, writer, private)
+    if len(keys) > len(_load(folder, writer)):
+        folder.mkdir(mode=0o755, exist_ok=True)
+        data = (_public(item, Encoding.PEM) for item in keys)
+        files.write(_path(folder, writer), b"".join(data), 0o644)
+
+
+def accepted(folder: Path, writer: str, coming: bytes | None = None) -> list[str]:
+    """The public keys on record, as they stand in ``strongbox.writers``.
+
+    :param coming: a private key; they are told as they will be once that is on record.
+    """
+    keys = _load(folder, writer) if coming is None else _with(folder, writer, coming)
+    return [_text(key) for key in keys]
+
+
+def _with(folder: Path, writer: str, private: bytes) -> Sequence[ec.EllipticCurvePublicKey]:
     try:
         key = load_pem_private_key(decode(private).encode(), None)
     except (ValueError, TypeError):
@@ -49,16 +66,7 @@ def record(folder: Path, writer: str, private: bytes) -> None:
             "restore it, or delete it to have a new one made"
         )
     known = _load(folder, writer)
-    if _text(key.public_key()) in map(_text, known):
-        return
-    folder.mkdir(mode=0o755, exist_ok=True)
-    data = (_public(item, Encoding.PEM) for item in (key.public_key(), *known))
-    files.write(_path(folder, writer), b"".join(data), 0o644)
-
-
-def accepted(folder: Path, writer: str) -> list[str]:
-    """The public keys on record, as they stand in ``strongbox.writers``."""
-    return [_text(key) for key in _load(folder, writer)]
+    return known if _text(key.public_key()) in map(_text, known) else [key.public_key(), *known]
 
 
 def _path(folder: Path, writer: str) -> Path:
