@@ -3,7 +3,8 @@
 from __future__ import annotations
 
 import re
-from collections.abc import Iterator, Sequence
+import shlex
+from collections.abc import Iterator, Mapping, Sequence
 from hashlib import sha256
 from itertools import chain
 from pathlib import Path
@@ -18,6 +19,7 @@ from strongbox.roles.access.settings import Application
 from strongbox.roles.common import files
 from strongbox.roles.common.text import few
 from strongbox.roles.connectors.mirrors import CONSUMER, COPIES, PRODUCER, TASKS
+from strongbox.roles.connectors.settings import names_of_mirror
 from strongbox.roles.tls import client_bundle
 from strongbox.roles.tls.client_bundle import Bundle, Client, Issuer
 from strongbox.site import name_problem, servers
@@ -95,7 +97,7 @@ def mirror(
     if renew + left + resume > 1:
         raise OneLine("--renew, --left and --resume are commands of their own")
     if left or resume:
-        _ask(clusters, out, resume)
+        _ask(clusters, out, resume, _places(clusters, (inventory, other), out) if resume else {})
     lines: list[str] = []
     for cluster in clusters:
         bundle = _identity(cluster, out, location, renew)
@@ -161,7 +163,23 @@ def _largest_message(cluster: Cluster) -> int:
     return int((cluster.kafka.config if cluster.kafka else {}).get(_LARGEST, 1048588))
 
 
-def _ask(clusters: Sequence[Cluster], out: Path, resume: bool) -> NoReturn:
+def _places(
+    clusters: Sequence[Cluster], inventories: Sequence[str], out: Path
+) -> dict[str, tuple[str, str]]:
+    """See `mirror_copied.report`. No place of an earlier time stays."""
+    found = {}
+    for target, source, inventory in zip(clusters, reversed(clusters), inventories, strict=True):
+        file = out / target.name / "places" / f"{names_of_mirror(source.name)[0]}.json"
+        file.unlink(missing_ok=True)
+        if source.name in target.connectors.mirrors:
+            start = shlex.join(["pyinfra", inventory, "deploys/connectors.py"])
+            found[target.name] = str(file), start
+    return found
+
+
+def _ask(
+    clusters: Sequence[Cluster], out: Path, resume: bool, places: Mapping[str, tuple[str, str]]
+) -> NoReturn:
     """Ends with what `mirror_copied` says."""
     topics = {cluster.name: [*cluster.access.topics] for cluster in clusters}
     files = {name: out / name / _NAME / client_bundle.LIBRDKAFKA for name in topics}
@@ -171,6 +189,7 @@ def _ask(clusters: Sequence[Cluster], out: Path, resume: bool) -> NoReturn:
         sides=[(name, str(file)) for name, file in files.items()],
         topics=topics,
         resume=resume,
+        places=places,
     )
 
 

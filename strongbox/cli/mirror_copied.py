@@ -8,13 +8,14 @@ own, as `message_keys` is.
 from __future__ import annotations
 
 import json
+import shlex
 import struct
 from collections import Counter, deque
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from concurrent.futures import ThreadPoolExecutor
 from dataclasses import dataclass, replace
 from datetime import UTC, datetime
-from functools import cached_property
+from functools import cached_property, partial
 from pathlib import Path
 from typing import NamedTuple
 
@@ -32,6 +33,7 @@ from strongbox_messages import load
 
 from strongbox.cli.command import OneLine
 from strongbox.cli.message_keys import ERRORS, TIMEOUT, main, reason
+from strongbox.roles.common import files
 
 _AT_ONCE = 8  # topics
 _COUNTED = 10_000  # messages that are read to count them; of more, offsets tell
@@ -246,9 +248,10 @@ def _count(topic: str, source: Side, rest: Sequence[Part]) -> int:
     return count + source.hidden(topic, rest)
 
 
-def go_on(topic: str, source: Side, target: Side) -> str:
+def go_on(topic: str, source: Side, target: Side, place: list[object] | None = None) -> str:
     """Notes what the target has, as MirrorMaker does: it may have come another way.
 
+    :param place: gets the notes instead, where the target's workers copy.
     :raises OneLine: when the target has more.
     """
     rest, lacks = copied(topic, source, target)
@@ -259,8 +262,10 @@ def go_on(topic: str, source: Side, target: Side) -> str:
         )
     ends = {item.number: item.end for item in target.parts(topic)}
     notes = f"mm2-offsets.{source.name}.internal"
+    if place is not None:
+        place.extend([_of_workers(source.name, topic, item) for item in rest if item.first])
     # In a cluster that was made again there is neither.
-    if any(ends.values()) or target.numbers(notes):
+    elif any(ends.values()) or target.numbers(notes):
         target.write(notes, (_offset(source.name, topic, item) for item in rest))
     syncs = f"mm2-offset-syncs.{target.name}.internal"
     if source.numbers(syncs):
@@ -270,8 +275,19 @@ def go_on(topic: str, source: Side, target: Side) -> str:
 
 def _offset(source: str, topic: str, item: Part) -> tuple[bytes, bytes]:
     """After which message MirrorMaker goes on."""
-    of = {"cluster": source, "partition": item.number, "topic": topic}
+    of = _partition(source, topic, item)
     return _packed(["MirrorSourceConnector", of]), _packed({"offset": item.first - 1})
+
+
+def _of_workers(source: str, topic: str, item: Part) -> object:
+    """The same for Connect's REST port. It cannot say "from the beginning": the port refuses -1,
+    and for no offset at all a worker of 3.9 that writes in transactions never answers."""
+    return {"partition": _partition(source, topic, item), "offset": {"offset": item.first - 1}}
+
+
+def _partition(source: str, topic: str, item: Part) -> object:
+    """In MirrorMaker's own order."""
+    return {"cluster": source, "partition": item.number, "topic": topic}
 
 
 def _packed(value: object) -> bytes:
@@ -303,12 +319,17 @@ def last(topic: str, source: Side, target: Side) -> str:
 
 
 def report(
-    sides: Sequence[tuple[str, str]], topics: Mapping[str, Sequence[str]], resume: bool
+    sides: Sequence[tuple[str, str]],
+    topics: Mapping[str, Sequence[str]],
+    resume: bool,
+    places: Mapping[str, tuple[str, str]] | None = None,
 ) -> Iterator[str]:
     """
     :param sides: each cluster's name, and a file with librdkafka's settings.
     :param topics: by the cluster where applications write them.
     :param resume: have MirrorMaker go on after what is there.
+    :param places: by each cluster whose workers copy, the file for their place, and the command
+        that starts them.
     :raises OneLine: at the end, with what could not be told or done.
     """
     failed = []
@@ -318,7 +339,9 @@ def report(
     for source, target in ((first, second), (second, first)):
         if target.name in gone or (resume and gone):
             continue
-        act = last if source.name in gone else go_on if resume else told
+        file, start = (places or {}).get(target.name, ("", ""))
+        place, before = list[object]() if file else None, len(failed)
+        act = last if source.name in gone else partial(go_on, place=place) if resume else told
         with ThreadPoolExecutor(_AT_ONCE) as pool:
             jobs = {
                 topic: pool.submit(act, topic, replace(source), replace(target))
@@ -331,8 +354,22 @@ def report(
                     failed.append(error.message)
                 except ERRORS as error:
                     failed.append(f"{topic}: {reason(error)}")
+        # With half a place, workers would copy the other topics anew.
+        if place is not None and len(failed) == before:
+            if place:
+                _keep(Path(file), place)
+                start += f" --data {shlex.quote(f'connectors_places={Path(file).parent}')}"
+            yield f"workers of {target.name} go on there by: {start}"
     if failed:
         raise OneLine("\n".join(failed))
+
+
+def _keep(file: Path, place: Sequence[object]) -> None:
+    try:
+        file.parent.mkdir(exist_ok=True)
+        files.write(file, json.dumps({"offsets": place}).encode())
+    except OSError as error:
+        raise OneLine(f"{file} cannot be written: {error.strerror}") from None
 
 
 def _settings(file: Path) -> dict[str, str]:

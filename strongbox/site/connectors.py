@@ -162,7 +162,7 @@ def places(folder: str, connectors: Collection[str]) -> dict[str, Any]:
             known = [item["partition"] and item["offset"] for item in found[path.stem]["offsets"]]
         except (OSError, ValueError, TypeError, KeyError):
             known = []
-        if not known:
+        if not (known and all(known)):
             raise SettingsError(
                 f"connectors_places: {path} has no place: save there what other workers answer to "
                 f"GET /connectors/{path.stem}/offsets, once the connector is stopped"

@@ -4,11 +4,13 @@ from __future__ import annotations
 
 import base64
 import re
+import shlex
 import signal
 import subprocess
 import sys
 import uuid
 from collections.abc import Iterator
+from concurrent.futures import ThreadPoolExecutor
 from contextlib import contextmanager
 from dataclasses import dataclass
 from pathlib import Path
@@ -152,7 +154,11 @@ class Site:
 
     def provide(self, *more: str) -> None:
         for deploy in ("site", "access", *more):
-            _works(self.hosts, "-m", "pyinfra", "-y", str(self.inventory), f"deploys/{deploy}.py")
+            self.run(deploy)
+
+    def run(self, deploy: str, *options: str) -> None:
+        _works(self.hosts, "-m", "pyinfra", "-y", str(self.inventory), f"deploys/{deploy}.py",
+               *options)  # fmt: skip
 
     def client(self, program: str, *words: object) -> list[str]:
         """A command: it has the shop's identity."""
@@ -172,11 +178,15 @@ class Site:
 
 
 @pytest.fixture
-def sites(ready: subprocess.Popen[str], tmp_path: Path) -> Iterator[tuple[Site, Site]]:
-    """Clusters ``west`` and ``east``."""
+def sites(
+    ready: subprocess.Popen[str], tmp_path: Path, request: pytest.FixtureRequest
+) -> Iterator[tuple[Site, Site]]:
+    """Clusters ``west`` and ``east``. Its parameter: how many workers, of which the west has the
+    first."""
+    workers = ("--workers", str(getattr(request, "param", 0)))
     made = Cluster(lab_beside("s"), ready=ready)
     try:
-        made.resize("--driver", "nspawn", "--controllers", "2", "--brokers", "2")
+        made.resize("--driver", "nspawn", "--controllers", "2", "--brokers", "2", *workers)
         identity.create(made.lab.identity)
         assert made.python("-m", "lab.dist", "--release", KAFKA_3.version).returncode == 0
         found = []
@@ -187,9 +197,10 @@ def sites(ready: subprocess.Popen[str], tmp_path: Path) -> Iterator[tuple[Site, 
             site = Site(made, folder / "lab.py", number, folder)
             site.declare(topics)
             _works(made, "-m", "strongbox", "ca", "init", "-i", str(site.inventory))
-            site.provide()
             bundles(made, folder, "shop", "payments", "billing", inventory=site.inventory)
             found.append(site)
+        with ThreadPoolExecutor() as pool:
+            list(pool.map(Site.provide, found))
         yield found[0], found[1]
     finally:
         made.down()
@@ -309,26 +320,72 @@ def test_applications_go_on_at_the_other_site_and_return(
     assert west.read() == east.read() == everything + [f"again{number}" for number in range(100)]
 
 
-def test_workers_copy_topics_to_their_site(sites: tuple[Site, Site], tmp_path: Path) -> None:
-    """Each message once, though the worker is killed meanwhile."""
+@pytest.mark.parametrize("sites", [1], indirect=True)
+def test_workers_copy_topics_to_their_site_and_back_to_one_that_was_lost(
+    sites: tuple[Site, Site], tmp_path: Path
+) -> None:
+    """Each message once, though a worker is killed meanwhile."""
     west, east = sites
     hosts, mirror = west.hosts, Mirror(west, east, tmp_path / "mirror")
     mirror.run()
-    hosts.resize("--controllers", "2", "--brokers", "2", "--workers", "1")
-    copied = {"bundle": str(mirror.folder / "east/mirror"), "topics": ["orders"]}
-    west.declare(_WEST, connect_mirrors={"east": copied})
+
+    def copies(site: Site, topics: dict[str, dict[str, int]], *sources: str) -> None:
+        found = {
+            name: {"bundle": str(mirror.folder / name / "mirror"), "topics": ["orders"]}
+            for name in sources
+        }
+        kept_out = {"mirror": {"may": [*RIGHTS], "may_not": ["All topic workers-*"]}}
+        rights = _ALONE["access_rights"] | kept_out
+        site.declare(topics, connect_mirrors=found, access_rights=rights)
+
+    def stop(site: Site, topics: dict[str, dict[str, int]]) -> None:
+        copies(site, topics)
+        site.run("connectors", "--data", "connectors_complete=True")
+
+    def go_on(site: Site) -> str:
+        """By the command that it prints."""
+        site.provide()
+        told = mirror.run("--resume")
+        (command,) = re.findall(r"go on there by: (.*)", told)
+        _works(hosts, "-m", *shlex.split(command), "-y")
+        return told
+
+    copies(west, _WEST, "east")
     west.provide("connectors")
     east.send("east", 300)
-    east.read("shop", 100)
+    read = east.read("shop", 100)
     until(lambda: _group(hosts) >= 0, "the group's offsets", every_s=5)
     hosts.ssh("connect1", "systemctl kill --signal=KILL kafka-connect")
     east.send("again", 300)
     until(lambda: mirror.left() == 0, "all orders", every_s=5)
-    assert (
-        west.read()
-        == east.read()
-        == [f"{kind}{number}" for kind in ("east", "again") for number in range(300)]
-    )
+    everything = [f"{kind}{number}" for kind in ("east", "again") for number in range(300)]
+    assert west.read() == east.read() == everything
+
+    hosts.tool("cut", "kafka2")
+    stop(west, _WEST)
+    assert [*dict.fromkeys(read + west.read("shop"))] == everything
+    west.send("west", 300)
+    everything += [f"west{number}" for number in range(300)]
+
+    # On other hosts, and with a worker.
+    hosts.resize("--controllers", "1", "--brokers", "1", "--workers", "1")
+    hosts.resize("--controllers", "2", "--brokers", "2", "--workers", "2")
+    copies(west, _WEST | _EAST)
+    copies(east, {}, "west")
+    mirror.run("--renew")
+    assert "orders: east gets 900 messages" in go_on(east)
+    until(lambda: mirror.left() == 0, "all orders", every_s=5)
+    assert east.read() == everything
+
+    # The west's worker still knows where it was in the topic that is lost.
+    stop(east, {})
+    copies(west, _WEST, "east")
+    copies(east, _EAST)
+    assert "orders: west gets 0 messages, and what comes" in go_on(west)
+    east.send("back", 100)
+    everything += [f"back{number}" for number in range(100)]
+    until(lambda: mirror.left() == 0, "what came since", every_s=5)
+    assert west.read() == east.read() == everything
 
 
 def _group(hosts: Cluster) -> int:

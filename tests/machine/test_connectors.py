@@ -13,6 +13,7 @@ import pytest
 from confluent_kafka import Consumer, ConsumerGroupTopicPartitions, Producer, TopicPartition
 from confluent_kafka.admin import AdminClient, NewTopic
 
+from strongbox.cli.mirror_copied import Part, _of_workers
 from strongbox.roles.common import programs
 from strongbox.roles.connectors import mirrors
 from strongbox.roles.connectors.files import Workers
@@ -202,6 +203,17 @@ def test_mirrormaker_runs_as_connectors(
             return int(told.topic_partitions[0].offset)
 
         until(lambda: position() > 0, "where the group is")
+        declared.change(complete=True)
+
+        # What `strongbox mirror --resume` writes beats the place that workers still know.
+        for number in (100, 102):
+            producer.produce("orders", str(number), partition=0)
+        producer.flush()
+        rest_of = Part(0, 51, 52), Part(1, 48, 50)
+        place = {"offsets": [_of_workers("other", "orders", part) for part in rest_of]}
+        assert declared.change(connectors=wanted, places={"mirror-other": place}) == ""
+        again = read(broker.address, 3, **(group | {"group.id": "nobody"}))
+        assert sorted(map(int, again)) == [97, 99, 102]
         declared.change(complete=True)
 
 

@@ -41,14 +41,16 @@ class Site:
 @pytest.fixture(scope="module")
 def sites(broker, libs, tmp_path_factory):
     with running(libs, tmp_path_factory.mktemp("west")) as other:
-        east = Site(broker, ("copied", 2), ("lost", 1), ("timed", 1), (SYNCS, 1))
-        west = Site(other, ("copied", 2), ("timed", 1, *OWN_TIME.items()), (NOTES, 3))
+        east = Site(broker, ("copied", 2), ("lost", 1), ("timed", 1), ("placed", 2), (SYNCS, 1))
+        west = Site(
+            other, ("copied", 2), ("timed", 1, *OWN_TIME.items()), ("placed", 2), (NOTES, 3)
+        )
         yield east, west
 
 
 @pytest.fixture
 def say(sites, tmp_path):
-    def say(resume=False, topics=("copied",), down=""):
+    def say(resume=False, topics=("copied",), down="", **more):
         files = []
         for name, site in zip(("east", "west"), sites, strict=True):
             address = down if down and name == "east" else site.settings["bootstrap.servers"]
@@ -57,7 +59,7 @@ def say(sites, tmp_path):
         asked = {"sides": files, "topics": {"east": topics, "west": []}, "resume": resume}
         said = subprocess.run(
             [sys.executable, "-m", "strongbox.cli.mirror_copied"],
-            input=json.dumps(asked), capture_output=True, text=True, check=False,
+            input=json.dumps(asked | more), capture_output=True, text=True, check=False,
         )  # fmt: skip
         assert said.returncode == bool(said.stderr), said.stderr
         return said.stdout + said.stderr
@@ -134,6 +136,23 @@ def test_mirrormaker_forgets_where_groups_were_in_a_cluster_that_is_lost(sites, 
     noted = [(it.key(), struct.unpack(">qq", it.value())) for it in _all(east, SYNCS)]
     lost, timed = (struct.pack(">h", len(name)) + name + bytes(4) for name in (b"lost", b"timed"))
     assert noted[-2:] == [(lost, (-1, -1)), (timed, (1, 1))]
+
+
+def test_workers_get_their_place_in_a_file(sites, say, tmp_path):
+    east, west = sites
+    file = tmp_path / "places/mirror-east.json"
+    asked = {"resume": True, "places": {"west": (str(file), "pyinfra")}}
+    east.write("1", "2", "3", topic="placed")
+    west.write("1", "2", topic="placed")
+    assert "pyinfra" not in say(topics=["placed", "nothing"], **asked)
+    assert not file.exists()
+    assert say(topics=["placed"], **asked).splitlines() == [
+        "placed: west gets 1 messages, and what comes",
+        f"workers of west go on there by: pyinfra --data connectors_places={file.parent}",
+    ]
+    # Of the other partition nothing is there yet.
+    of = {"cluster": "east", "partition": 0, "topic": "placed"}
+    assert json.loads(file.read_text()) == {"offsets": [{"partition": of, "offset": {"offset": 1}}]}
 
 
 def _copy(source, target, topic, first=0):

@@ -190,6 +190,7 @@ PLACE = '{"offsets": [{"partition": {"server": "shop"}, "offset": {"lsn": 9}}]}'
         ({"shop": "{}"}, "has no place: save there what other workers answer to GET"),
         ({"shop": '{"offsets": []}'}, "has no place"),
         ({"shop": "<html>"}, "has no place"),
+        ({"shop": PLACE.replace('{"lsn": 9}', "null")}, "has no place"),
     ],
 )
 def test_a_place_that_is_none_is_refused(tmp_path, files, said):
