@@ -1,44 +1,83 @@
 """What changes in a database arrives encrypted in a topic, and in a second database, whatever
-happens to workers meanwhile."""
+happens to workers meanwhile. Their hosts have kernels of their own, and encrypted volumes."""
 
 from __future__ import annotations
 
 import hashlib
 import json
+import re
 import subprocess
-import threading
 from collections.abc import Iterator
+from concurrent.futures import ThreadPoolExecutor
 from contextlib import contextmanager
 from dataclasses import dataclass
 from pathlib import Path
+from typing import Any
 
 import pytest
 
+from lab import network
+from lab.dist.__main__ import KAFKA_3
 from lab.state import GATEWAY, PROJECT
 from tests.examples import takes_long
 from tests.lab import postgres
-from tests.lab.conftest import Cluster, Result, lab_beside, lab_with, provisioned, said
+from tests.lab.conftest import INVENTORY, Cluster, Result, lab_beside, lab_with, said
+from tests.lab.deviations import UPDATE
 from tests.lab.postgres import PORT, Postgres
+from tests.lab.test_patches import BOOT, INSTALLED
 from tests.lab.test_rotation import AT_ONCE, ROTATE, renew_identities
 from tests.lab.test_secrets import _LEFT, assert_none
-from tests.speed import until
+from tests.lab.test_verify import answers
+from tests.speed import JAVA, until
 from tests.unit.tls_support import canary
 
 pytestmark = takes_long
 TOPIC = "shop.public.orders"
 ORDERS = "select id, amount, card from orders order by id"
 PASSWORD = canary()
+WORKERS = ("connect1", "connect2")
+OLD_WORKER = f"http://{GATEWAY}:8083"
+_PID = "systemctl show -P MainPID kafka-connect"
+# For an hour at most.
+_ORDERING = """do $$ begin for turn in 1..3600 loop
+    exit when exists (select from closed);
+    insert into orders (amount) select generate_series(1, 5); commit; perform pg_sleep(1);
+end loop; end $$"""
+_DEBEZIUM = "io.debezium.connector.postgresql.PostgresConnector"
+_SHOP = {
+    "database.hostname": GATEWAY,
+    "database.port": PORT,
+    "database.user": "shop",
+    "database.dbname": "shop",
+    "plugin.name": "pgoutput",
+    "publication.autocreate.mode": "disabled",
+}
 
 
 @dataclass(frozen=True)
 class Copies:
     """
     :ivar inventory: the lab's, with two connectors.
+    :ivar settings: what it has beside the lab's own.
     """
 
     cluster: Cluster
     inventory: Path
     database: Postgres
+    settings: dict[str, Any]
+
+    def declare(self, **more: object) -> None:
+        """These connectors beside the two."""
+        connectors = self.settings["connectors"] | more
+        lab_with(self.inventory.parent, **self.settings | {"connectors": connectors})
+
+    def connectors(self, *words: str) -> Result:
+        return self.cluster.python(
+            "-m", "strongbox", "connectors", "-i", str(self.inventory), *words
+        )
+
+    def states(self) -> dict[str, str]:
+        return {it["name"]: it["state"] for it in json.loads(self.connectors("--json").stdout)}
 
     def run(self, deploy: str, *options: str) -> Result:
         words = ("-m", "pyinfra", str(self.inventory), f"deploys/{deploy}.py", "-y", *options)
@@ -53,14 +92,15 @@ class Copies:
         """Waits until both databases have the same."""
         until(lambda: self.orders("copy") == self.orders("shop"), "the copy", every_s=2)
 
-    def sent(self, first: int) -> list[int]:
-        """Orders in the topic from that one on, as often as they are there. Keys are clear."""
-        found = self.cluster.kafka(
-            "console-consumer", "--topic", TOPIC, "--partition", "0", "--offset", "earliest",
-            "--isolation-level", "read_committed", "--timeout-ms", "20000",
-            "--property", "print.key=true", "--property", "print.value=false",
+    def sent(self, first: int, topic: str = TOPIC) -> list[int]:
+        """Rows in the topic from that one on, as often as they are there. Keys are clear."""
+        admin = self.cluster.lab.clients / "admin/librdkafka.properties"
+        found = self.cluster.within(
+            "kcat", "-F", str(admin), "-X", "isolation.level=read_committed", "-C", "-t", topic,
+            "-o", "beginning", "-e", "-q", "-f", "%k\n",
         )  # fmt: skip
-        orders = [json.loads(line)["payload"]["id"] for line in found.splitlines() if "{" in line]
+        assert found.returncode == 0, found.stderr
+        orders = [json.loads(line)["payload"]["id"] for line in found.stdout.splitlines()]
         return [order for order in orders if order >= first]
 
     def replaced(self, *options: str) -> None:
@@ -72,22 +112,15 @@ class Copies:
 
     @contextmanager
     def orders_come(self) -> Iterator[None]:
-        """Ten in a second or so, while a test does something."""
-        ended = threading.Event()
-
-        def order() -> None:
-            while not ended.wait(0.1):
-                self.database.sql(
-                    "shop", "insert into orders (amount) select generate_series(1, 5)"
-                )
-
-        thread = threading.Thread(target=order)
-        thread.start()
-        try:
-            yield
-        finally:
-            ended.set()
-            thread.join()
+        """Five in a second, while a test does something."""
+        self.database.sql("shop", "delete from closed")
+        with ThreadPoolExecutor(1) as pool:
+            ordering = pool.submit(self.database.sql, "shop", _ORDERING)
+            try:
+                yield
+            finally:
+                self.database.sql("shop", "insert into closed default values")
+            ordering.result()
 
 
 def packed(folder: Path, name: str, jars: Path) -> Path:
@@ -101,8 +134,18 @@ def packed(folder: Path, name: str, jars: Path) -> Path:
 
 @pytest.fixture(scope="module")
 def cluster(ready: subprocess.Popen[str]) -> Iterator[Cluster]:
-    hosts = ("--zookeepers", "1", "--brokers", "2", "--workers", "2")
-    yield from provisioned(lab_beside("w"), ready, "--driver", "nspawn", *hosts)
+    """Not provisioned yet, so that workers start once, with their plugins."""
+    made = Cluster(lab_beside("w"), ready=ready)
+    try:
+        hosts = ("--zookeepers", "1", "--brokers", "1", "--workers", "2")
+        made.up("--driver", "uml", *hosts)
+        for who in (("admin", "--operator"), ("demo",)):
+            words = ("-m", "strongbox", "client", "-i", INVENTORY, "--out", str(made.lab.clients))
+            if not (made.lab.clients / who[0]).exists():
+                made.python(*words, *who).check_returncode()
+        yield made
+    finally:
+        made.down()
 
 
 @pytest.fixture(scope="module")
@@ -117,8 +160,7 @@ def copies(cluster: Cluster, tmp_path_factory: pytest.TempPathFactory) -> Iterat
         "messages": packed(folder, "messages", PROJECT / "libraries/java/age/target/jars"),
     }
     recipient = cluster.lab.recipient
-    inventory = lab_with(
-        folder,
+    settings = dict(
         messages_topics={
             TOPIC: {"keys": ["age:lab"], "writers": ["shop-db"], "readers": ["shop-copy"]}
         },
@@ -133,18 +175,13 @@ def copies(cluster: Cluster, tmp_path_factory: pytest.TempPathFactory) -> Iterat
         connectors={
             "shop-db": {
                 "plugin": "debezium",
-                "class": "io.debezium.connector.postgresql.PostgresConnector",
+                "class": _DEBEZIUM,
                 "produces": ["shop.*"],
                 "secrets": {"database.password": {"file": str(secret)}},
                 "encrypted": True,
                 "settings": {
-                    "database.hostname": GATEWAY,
-                    "database.port": PORT,
-                    "database.user": "shop",
-                    "database.dbname": "shop",
-                    "plugin.name": "pgoutput",
+                    **_SHOP,
                     "publication.name": "shop",
-                    "publication.autocreate.mode": "disabled",
                     "topic.prefix": "shop",
                     "exactly.once.support": "required",
                     "value.converter.schemas.enable": True,
@@ -182,7 +219,8 @@ def copies(cluster: Cluster, tmp_path_factory: pytest.TempPathFactory) -> Iterat
             table = "create table orders (id serial primary key, amount int, card text)"
             database.sql(name, table, "alter table orders owner to shop")
         database.sql("shop", "create publication shop for table orders")
-        made = Copies(cluster, inventory, database)
+        database.sql("shop", "create table closed (id int)", "alter table closed owner to shop")
+        made = Copies(cluster, lab_with(folder, **settings), database, settings)
         for deploy in ("site", "access", "connectors"):
             made.run(deploy)
         yield made
@@ -212,20 +250,189 @@ def test_a_secret_is_in_its_file_alone(copies: Copies) -> None:
 
 
 def test_each_order_comes_once_while_workers_come_and_go(copies: Copies) -> None:
+    """Both are patched and rebooted, one is killed, and all get new certificates."""
     cluster = copies.cluster
-    workers = [host for host in cluster.hosts if host.startswith("connect")]
+    cluster.everywhere(UPDATE, WORKERS)
+    boots = cluster.everywhere(BOOT, WORKERS)
     begins = "insert into orders (amount) values (0) returning id"
     ((first,),) = copies.database.sql("shop", begins)
     with copies.orders_come():
-        cluster.ssh(workers[0], "systemctl kill --signal=KILL kafka-connect")
-        began = cluster.everywhere("systemctl show -P MainPID kafka-connect", workers)
-        copies.run("site", "--data", "connect_rebalance_delay_s=1")
-        restarted = cluster.everywhere("systemctl show -P MainPID kafka-connect", workers)
-        assert all(restarted[worker] != began[worker] for worker in workers)
+        cluster.hang_up(*WORKERS)
+        copies.run("patch_hosts", "--limit", "connect", "--data", "patch_reboot=True")
+        assert {*cluster.everywhere(INSTALLED, WORKERS).values()} == {"2"}
+        assert not {*cluster.everywhere(BOOT, WORKERS).values()} & {*boots.values()}
+        killed, port = _busy(copies)
+        cluster.ssh(killed, "systemctl kill --signal=KILL kafka-connect")
+        until(lambda: _asked(cluster, f"https://{port}/health") == "200", killed, every_s=5)
+        running = cluster.everywhere(_PID, WORKERS)
         authority = ("--data", "rotate=ca", "--data", "rotate_authority=clients,cluster")
         copies.replaced(*authority, *AT_ONCE)
-        assert cluster.everywhere("systemctl show -P MainPID kafka-connect", workers) == restarted
+        assert cluster.everywhere(_PID, WORKERS) == running
     copies.arrive()
     orders = [order for order, _, _ in copies.orders("shop") if order >= first]
+    print(f"{len(orders)} orders")
     assert len(orders) > 100
     assert sorted(copies.sent(first)) == orders
+
+
+def _busy(copies: Copies) -> tuple[str, str]:
+    """A worker that has work of the source: its name, and its REST port."""
+    found = json.loads(copies.connectors("--json").stdout)
+    port = next(item["workers"][0] for item in found if item["name"] == "shop-db")
+    return port.partition(".")[0], port
+
+
+def _asked(cluster: Cluster, url: str) -> str:
+    """The status that an operator gets."""
+    admin = cluster.lab.clients / "admin"
+    return cluster.within(
+        "curl", "-s", "-m", "30", "-o", "/dev/null", "-w", "%{http_code}",
+        "--cacert", str(admin / "truststore.pem"), "--cert", str(admin / "keystore.pem"), url,
+    ).stdout  # fmt: skip
+
+
+def test_a_worker_that_has_booted_waits_for_its_volumes(copies: Copies) -> None:
+    cluster = copies.cluster
+    kind = "lsblk -no TYPE $(findmnt -no SOURCE -T /srv/strongbox/kafka-connect/secrets)"
+    assert {*cluster.everywhere(kind, WORKERS).values()} == {"crypt\n"}
+    cluster.tool("reboot", "connect1")
+    assert cluster.active("connect1") != "active"
+    assert not cluster.ssh("connect1", "ls /srv/strongbox/kafka-connect 2>/dev/null || :")
+    copies.database.sql("shop", "insert into orders (amount) values (1)")
+    copies.arrive()  # by the other one
+    copies.run("unlock")
+    assert _asked(cluster, "https://connect1.lab.test:8083/health") == "200"
+    assert "nothing changed" in copies.run("site").stderr
+
+
+def test_a_failed_task_and_a_changed_plugin_are_found(copies: Copies) -> None:
+    cluster, sql = copies.cluster, copies.database.sql
+    sql("copy", "alter table orders add constraint paid check (amount >= 0)")
+    sql("shop", "insert into orders (amount) values (-1)")
+    until(lambda: "task 0 failed" in copies.connectors().stdout, "the failure", every_s=3)
+    listed = copies.connectors()
+    print(listed.stdout)
+    assert listed.returncode == 2
+    jar = cluster.ssh("connect2", "ls /opt/strongbox/plugins/*/jdbc/*.jar").split()[0]
+    cluster.ssh("connect2", f"echo >>{jar}")
+    verified = cluster.python(
+        "-m", "pyinfra", str(copies.inventory), "deploys/verify.py", "-y", "--json"
+    )
+    cluster.ssh("connect2", f"truncate -s -1 {jar}")
+    found = answers(json.loads(verified.stdout), "finding")
+    print(found)
+    assert {*found} == {("connect.declared", "connect1"), ("files.software", "connect2")}
+    assert "shop-copy: task 0 failed" in found["connect.declared", "connect1"][0]
+    assert found["files.software", "connect2"] == [f"not as it was installed: {jar}"]
+
+    sql("copy", "alter table orders drop constraint paid")
+    assert copies.connectors("restart", "shop-copy").stdout == "restart: shop-copy\n"
+    copies.arrive()
+    assert copies.connectors().returncode == 0
+
+
+def test_a_connector_is_paused_and_resumed(copies: Copies) -> None:
+    assert copies.connectors("pause", "shop-db").returncode == 0
+    until(lambda: copies.states()["shop-db"] == "PAUSED", "the pause")
+    assert "paused, and stay so: shop-db" in copies.run("connectors").stderr
+    assert copies.connectors("resume", "shop-db").returncode == 0
+    copies.database.sql("shop", "insert into orders (amount) values (2)")
+    copies.arrive()
+    assert {*copies.states().values()} == {"RUNNING"}
+
+
+@contextmanager
+def _old_worker(copies: Copies, folder: Path) -> Iterator[None]:
+    """As somebody has started it by hand, for the same brokers."""
+    lab = copies.cluster.lab
+    plugin = copies.settings["connect_plugins"]["debezium"]["archive"]
+    for name, archive in (("plugins", plugin), ("kafka", lab.archives / KAFKA_3.archive)):
+        (folder / name).mkdir()
+        subprocess.run(["tar", "-xzf", archive, "-C", folder / name], check=True)
+    client = re.findall(r"(?m)^\w.*", (lab.clients / "admin/client.properties").read_text())
+    lines = [
+        *(f"{of}{line}" for of in ("", "producer.", "admin.") for line in client),
+        *(f"{of}.storage.{line}" for of in ("config", "offset", "status")
+          for line in (f"topic=old-{of}", "replication.factor=1", "partitions=1")),
+        *(f"{of}.converter=org.apache.kafka.connect.json.JsonConverter" for of in ("key", "value")),
+        "group.id=old", f"listeners={OLD_WORKER}", f"plugin.path={folder}/plugins",
+        "plugin.discovery=service_load", "offset.flush.interval.ms=1000",
+    ]  # fmt: skip
+    (folder / "worker.properties").touch(0o600)
+    (folder / "worker.properties").write_text("\n".join(lines))
+    (libs,) = folder.glob("kafka/*/libs")
+    command = [
+        *network.inside_with_names(lab), *JAVA, "-Xmx384m", "-cp", f"{libs}/*",
+        "org.apache.kafka.connect.cli.ConnectDistributed", f"{folder}/worker.properties",
+    ]  # fmt: skip
+    with subprocess.Popen(command) as process:
+
+        def serves() -> bool:
+            assert process.poll() is None
+            return _asked(copies.cluster, f"{OLD_WORKER}/health") == "200"
+
+        try:
+            until(serves, "the old worker", every_s=2)
+            yield
+        finally:
+            process.kill()
+
+
+def test_a_connector_comes_from_elsewhere_and_is_deleted(copies: Copies, tmp_path: Path) -> None:
+    """By the commands of docs/connect.md. Without its place it would copy the whole table anew."""
+    cluster, sql = copies.cluster, copies.database.sql
+    ten = "insert into items select from generate_series(1, 10)"
+    sql(
+        "shop", "create table items (id serial primary key)", "alter table items owner to shop",
+        "create publication stock for table items", ten,
+    )  # fmt: skip
+    settings = _SHOP | {
+        "publication.name": "stock", "slot.name": "stock", "topic.prefix": "stock",
+        "table.include.list": "public.items",
+    }  # fmt: skip
+    there = settings | {
+        "connector.class": _DEBEZIUM, "database.password": PASSWORD,
+        "topic.creation.default.partitions": 1, "topic.creation.default.replication.factor": 1,
+    }  # fmt: skip
+    (tmp_path / "there.json").touch(0o600)
+    (tmp_path / "there.json").write_text(json.dumps(there))
+    (tmp_path / "places").mkdir()
+    at = f"{OLD_WORKER}/connectors/stock-db"
+
+    def shell(command: str) -> str:
+        done = cluster.within("sh", "-c", f"cd {tmp_path} && {command}")
+        assert done.returncode == 0, done.stderr
+        return done.stdout
+
+    with _old_worker(copies, tmp_path):
+        shell(f"curl -f -X PUT -H 'Content-Type: application/json' -d @there.json {at}/config")
+        until(lambda: "lsn" in shell(f"curl {at}/offsets"), "the table", every_s=2)
+        sql("shop", ten)
+        until(lambda: "lsn_proc" in shell(f"curl {at}/offsets"), "its changes", every_s=2)
+        shell(f"curl -X PUT {at}/stop")
+        until(lambda: '"tasks":[]' in shell(f"curl {at}/status"), "its end", every_s=2)
+        print(shell(f"curl {at}/status"))
+        shell(f"curl {at}/offsets >places/stock-db.json")
+    sql("shop", ten)
+    shop = copies.settings["connectors"]["shop-db"]
+    here = {"produces": ["stock.*"], "encrypted": False, "settings": settings}
+    copies.declare(**{"stock-db": shop | here})
+    copies.run("site")
+    copies.run("access")
+    moved = copies.run("connectors", "--data", f"connectors_places={tmp_path}/places")
+    assert "which goes on where it was" in moved.stderr
+    rows: list[int] = []
+
+    def has_all() -> bool:
+        rows[:] = copies.sent(0, "stock.public.items")
+        return 30 in rows
+
+    until(has_all, "what came while it moved")
+    assert rows == [*range(1, 31)]
+
+    copies.declare()
+    deleted = copies.run("connectors", "--data", "connectors_complete=True")
+    assert "- connector stock-db" in deleted.stderr
+    assert [*copies.states()] == ["shop-copy", "shop-db"]
+    copies.run("site")
+    assert not cluster.ssh("connect1", "find /srv/strongbox/kafka-connect -name '*stock-db*'")
