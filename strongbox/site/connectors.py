@@ -173,16 +173,16 @@ def places(folder: str, connectors: Collection[str]) -> dict[str, Any]:
 
 
 def configs(
-    cluster: Cluster, numbers: Mapping[str, int], keys: Mapping[str, bytes] | None = None
+    cluster: Cluster, numbers: Mapping[str, int], signing: Mapping[str, bytes] | None = None
 ) -> dict[str, dict[str, str]]:
     """
     :param numbers: of connectors' secrets; see `plan.without_numbers` for who does not know.
-    :param keys: with which connectors sign, on record or not.
+    :param signing: keys with which connectors sign, on record or not.
     """
     at, found = place(cluster), {}
     for name, item in cluster.run_by_workers.items():
         its = numbers.get(name, 0)
-        messages = ApplicationMessages(cluster, name, keys).settings(at.folder(name, its))
+        messages = ApplicationMessages(cluster, name, signing).settings(at.folder(name, its))
         if item.encrypted and not messages:
             raise SettingsError(
                 f"connectors: {name} is 'encrypted', and messages_topics names it neither among "
