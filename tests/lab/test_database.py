@@ -134,11 +134,12 @@ def packed(folder: Path, name: str, jars: Path) -> Path:
 
 @pytest.fixture(scope="module")
 def cluster(ready: subprocess.Popen[str]) -> Iterator[Cluster]:
-    """Not provisioned yet, so that workers start once, with their plugins."""
+    """Not provisioned yet, so that workers start once, with their plugins. For tests that reboot no
+    host, STRONGBOX_LAB_DRIVER=nspawn is quicker."""
     made = Cluster(lab_beside("w"), ready=ready)
     try:
         hosts = ("--zookeepers", "1", "--brokers", "1", "--workers", "2")
-        made.up("--driver", "uml", *hosts)
+        made.up(*hosts)
         for who in (("admin", "--operator"), ("demo",)):
             words = ("-m", "strongbox", "client", "-i", INVENTORY, "--out", str(made.lab.clients))
             if not (made.lab.clients / who[0]).exists():
