@@ -35,6 +35,9 @@ from strongbox.cli.command import OneLine
 from strongbox.cli.message_keys import ERRORS, TIMEOUT, main, reason
 from strongbox.roles.common import files
 
+# From an offset that a partition does not have, MirrorMaker goes to its beginning. Nothing else
+# says so to workers: they refuse -1, and asked to forget an offset those of 3.9 never answer.
+_BEGINNING = 1 << 62
 _AT_ONCE = 8  # topics
 _COUNTED = 10_000  # messages that are read to count them; of more, offsets tell
 _LAST = 100  # offsets among which there is a message: those that end transactions are none
@@ -263,7 +266,7 @@ def go_on(topic: str, source: Side, target: Side, place: list[object] | None = N
     ends = {item.number: item.end for item in target.parts(topic)}
     notes = f"mm2-offsets.{source.name}.internal"
     if place is not None:
-        place.extend([_of_workers(source.name, topic, item) for item in rest if item.first])
+        place.extend([_of_workers(source.name, topic, item) for item in rest])
     # In a cluster that was made again there is neither.
     elif any(ends.values()) or target.numbers(notes):
         target.write(notes, (_offset(source.name, topic, item) for item in rest))
@@ -280,9 +283,9 @@ def _offset(source: str, topic: str, item: Part) -> tuple[bytes, bytes]:
 
 
 def _of_workers(source: str, topic: str, item: Part) -> object:
-    """The same for Connect's REST port. It cannot say "from the beginning": the port refuses -1,
-    and for no offset at all a worker of 3.9 that writes in transactions never answers."""
-    return {"partition": _partition(source, topic, item), "offset": {"offset": item.first - 1}}
+    """The same for Connect's REST port."""
+    after = item.first - 1 if item.first else _BEGINNING
+    return {"partition": _partition(source, topic, item), "offset": {"offset": after}}
 
 
 def _partition(source: str, topic: str, item: Part) -> object:

@@ -370,7 +370,8 @@ def test_workers_copy_topics_to_their_site_and_back_to_one_that_was_lost(
     # On other hosts, and with a worker.
     hosts.resize("--controllers", "1", "--brokers", "1", "--workers", "1")
     hosts.resize("--controllers", "2", "--brokers", "2", "--workers", "2")
-    copies(west, _WEST | _EAST)
+    orders = {"orders": _EAST["orders"]}
+    copies(west, _WEST | orders)
     copies(east, {}, "west")
     mirror.run("--renew")
     assert "orders: east gets 900 messages" in go_on(east)
@@ -380,7 +381,7 @@ def test_workers_copy_topics_to_their_site_and_back_to_one_that_was_lost(
     # The west's worker still knows where it was in the topic that is lost.
     stop(east, {})
     copies(west, _WEST, "east")
-    copies(east, _EAST)
+    copies(east, orders)
     assert "orders: west gets 0 messages, and what comes" in go_on(west)
     east.send("back", 100)
     everything += [f"back{number}" for number in range(100)]

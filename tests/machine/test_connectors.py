@@ -205,15 +205,16 @@ def test_mirrormaker_runs_as_connectors(
         until(lambda: position() > 0, "where the group is")
         declared.change(complete=True)
 
-        # What `strongbox mirror --resume` writes beats the place that workers still know.
+        # What `strongbox mirror --resume` writes beats the place that workers still know, also
+        # where a partition is to be copied from its beginning.
         for number in (100, 102):
             producer.produce("orders", str(number), partition=0)
         producer.flush()
-        rest_of = Part(0, 51, 52), Part(1, 48, 50)
+        rest_of = Part(0, 51, 52), Part(1, 0, 50)
         place = {"offsets": [_of_workers("other", "orders", part) for part in rest_of]}
         assert declared.change(connectors=wanted, places={"mirror-other": place}) == ""
-        again = read(broker.address, 3, **(group | {"group.id": "nobody"}))
-        assert sorted(map(int, again)) == [97, 99, 102]
+        again = read(broker.address, 51, **(group | {"group.id": "nobody"}))
+        assert sorted(map(int, again)) == [*range(1, 100, 2), 102]
         declared.change(complete=True)
 
 

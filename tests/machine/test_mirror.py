@@ -150,9 +150,12 @@ def test_workers_get_their_place_in_a_file(sites, say, tmp_path):
         "placed: west gets 1 messages, and what comes",
         f"workers of west go on there by: pyinfra --data connectors_places={file.parent}",
     ]
-    # Of the other partition nothing is there yet.
-    of = {"cluster": "east", "partition": 0, "topic": "placed"}
-    assert json.loads(file.read_text()) == {"offsets": [{"partition": of, "offset": {"offset": 1}}]}
+    # Of the second partition nothing is there yet.
+    of = {"cluster": "east", "topic": "placed"}
+    assert json.loads(file.read_text())["offsets"] == [
+        {"partition": of | {"partition": number}, "offset": {"offset": after}}
+        for number, after in enumerate((1, 1 << 62))
+    ]
 
 
 def _copy(source, target, topic, first=0):
