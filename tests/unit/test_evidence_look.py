@@ -106,11 +106,14 @@ def test_many_are_counted_and_a_few_are_named(folder):
     assert len(found["paths"]) == 20
 
 
-def test_a_link_without_a_file_spoils_no_other_line_of_the_record(folder, tmp_path):
-    (folder / "a-link").symlink_to("nowhere")
+def test_links_without_a_file_are_on_record_like_others(folder, tmp_path):
+    for name, target in (("dangling", "nowhere"), ("to-folder", "log"), ("to-file", "b")):
+        (folder / name).symlink_to(target)
     record = tmp_path / "record"
     record.write_bytes(subprocess.check_output(["sh", "-c", LISTING], cwd=folder))
-    assert look.installed(str(folder), str(record))["changed"] == [f"{folder}/a-link"]
+    assert look.installed(str(folder), str(record))["changed"] == []
+    (folder / "dangling").unlink()
+    assert look.installed(str(folder), str(record))["changed"] == [f"{folder}/dangling"]
 
 
 def test_software_that_was_changed_is_found_and_what_was_only_touched_is_not(folder, tmp_path):

@@ -26,7 +26,8 @@ DIST_DIR = f"{SOFTWARE}/dist"
 LISTING = (
     "{ changed=$(find . -type f -printf '%C@\\n') && find . -type f -exec sha256sum {} + | "
     "{ echo \"$changed\" | paste -d ' ' - /dev/fd/3; } 3<&0 && "
-    "find . ! -type d ! -type f -printf '%C@ ' -exec sha256sum {} \\; ; }"
+    "find . ! -type d ! -type f -printf '%C@ ' "
+    "\\( -exec sha256sum {} \\; -o -printf '-  %p\\n' \\); }"
 )
 _HEX = re.compile(r"[0-9a-f]{128}")
 _DIGEST = re.compile(rf"\b{_HEX.pattern}\b")

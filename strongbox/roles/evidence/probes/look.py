@@ -127,8 +127,7 @@ def installed(folder: str, record: str) -> dict[str, Any]:
             lines = [line.split(None, 2) for line in file.read().decode().splitlines()]
     except FileNotFoundError:
         return {"recorded": False, "changed": []}
-    whole = (line for line in lines if len(line) == 3)  # a link without a file has no digest
-    known = {f"{folder}/{name.removeprefix('./')}": (at, digest) for at, digest, name in whole}
+    known = {f"{folder}/{name.removeprefix('./')}": (at, digest) for at, digest, name in lines}
     now = {path: item for path, item in walk(folder) if not stat.S_ISDIR(item.st_mode)}
     changed = known.keys() ^ now.keys()
     for path in known.keys() & now.keys():
