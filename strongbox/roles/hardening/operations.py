@@ -205,7 +205,8 @@ def recorded_software(folders: Sequence[str]) -> Commands:
         return
     for folder in missing:
         changing(f"write down in {record(folder)} what was installed")
-        yield StringCommand(_record(folder))
+        # A deploy that was copied from an early release installs no plugins.
+        yield StringCommand(f"[ ! -d {folder} ] || {_record(folder)}")
 
 
 @operation()
