@@ -87,6 +87,7 @@ check: $(STAMP)
 
 # A former build would leave its modules in the wheel.
 libraries: $(STAMP)
+	@python3 lab/prerequisites.py libraries
 	@rm -rf libraries/python/build dist/kafka_strongbox_messages-*.whl
 	@$(BIN)/pip wheel -q --disable-pip-version-check --no-deps -w dist ./libraries/python
 	@version=$$($(BIN)/python -c 'from strongbox import version; print(version.building())') && \
@@ -137,8 +138,9 @@ IN_kraft := kraft
 IN_operations := moves patches adopt
 IN_migration := migration
 IN_systems := redhat
+IN_connect := connect database mirror
 IN_boot := volumes_boot volumes_key_life debian13 custody
-PARTS := lab rotation kills rolling kraft operations migration claims volumes boot systems
+PARTS := lab rotation kills rolling kraft operations migration claims volumes boot systems connect
 IN_cluster := $(filter-out $(foreach part,$(PARTS),$(IN_$(part))), \
   $(patsubst tests/lab/test_%.py,%,$(wildcard tests/lab/test_*.py)))
 PARTS += cluster
@@ -151,7 +153,7 @@ test-long-checks: check test-libraries
 test-long-keys test-long-properties: test-long-%: prerequisites
 	@STRONGBOX_THOROUGH=1 $(BIN)/pytest -q -n auto --dist worksteal $(IN_$*)
 
-test-long-cluster: libraries
+test-long-cluster test-long-connect: libraries
 $(PARTS:%=test-long-%): export STRONGBOX_THOROUGH := 1
 $(PARTS:%=test-long-%): test-long-%: prerequisites
 	$(call on_labs,$(IN_$*:%=tests/lab/test_%.py))

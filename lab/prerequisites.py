@@ -1,5 +1,6 @@
 """Debian packages that the lab and all tests need: ``python3 lab/prerequisites.py``. With ``check``
-after it those of ``make check`` alone, with ``vagrant`` those for virtual machines too.
+or ``libraries`` after it those of that target of make's alone, with ``vagrant`` those for virtual
+machines too.
 
 Standard library only, as it runs before the virtual environment exists.
 """
@@ -29,16 +30,15 @@ LAB = IMAGE | {
     "nsenter": "util-linux",
     "mount": "mount",
 }
+LIBRARIES = {"javac": "default-jdk-headless", "mvn": "maven"}
 # A JDK, not a JRE: tests have Java read the stores.
-CHECK = {
+CHECK = LIBRARIES | {
     "ssh-keygen": "openssh-client",
     "openssl": "openssl",
     "curl": "curl",
     "cryptsetup": "cryptsetup-bin",
     "java": "default-jdk-headless",
-    "javac": "default-jdk-headless",
     "keytool": "default-jdk-headless",
-    "mvn": "maven",
     # What some hosts install packages with, and what makes such for tests.
     "dnf": "dnf",
     "rpmbuild": "rpm",
@@ -128,5 +128,5 @@ def main(programs: Mapping[str, str] = PROGRAMS) -> None:
 
 
 if __name__ == "__main__":
-    of = {"check": CHECK, "vagrant": PROGRAMS | VAGRANT}
+    of = {"check": CHECK, "libraries": LIBRARIES, "vagrant": PROGRAMS | VAGRANT}
     main(of[sys.argv[1]] if sys.argv[1:] else PROGRAMS)
