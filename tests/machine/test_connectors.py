@@ -17,7 +17,8 @@ from strongbox.cli.mirror_copied import Part, _of_workers
 from strongbox.roles.common import programs
 from strongbox.roles.connectors import mirrors
 from strongbox.roles.connectors.files import Workers
-from strongbox.roles.connectors.host import rest
+from strongbox.roles.connectors.host import change, rest
+from strongbox.roles.connectors.plan import Step, Wanted
 from strongbox.roles.connectors.settings import ConnectorsSettings
 from tests.examples import takes_long
 from tests.machine.conftest import Broker, running
@@ -34,12 +35,14 @@ SINK = "org.apache.kafka.connect.file.FileStreamSinkConnector"
 class Declared:
     worker: Worker
 
+    @property
+    def question(self) -> rest.Question:
+        at = f"{HOST}:{self.worker.port}"
+        return rest.Question(at, [at], f"{self.worker.tls}/rest", f"{self.worker.folder}/secrets")
+
     def run(self, step: str, **sent: Any) -> tuple[Any, str]:
         """What the program prints, and what it fails with."""
-        at = f"{HOST}:{self.worker.port}"
-        question = rest.Question(
-            at, [at], f"{self.worker.tls}/rest", f"{self.worker.folder}/secrets"
-        )
+        question = self.question
         said = subprocess.run(
             ["sh", "-c", programs.command(PROGRAM, 300, json.dumps(question._asdict()), step)],
             input=json.dumps(sent), capture_output=True, text=True, check=False,
@@ -125,6 +128,8 @@ def test_a_connector_goes_on_where_it_was(declared: Declared, tmp_path: Path) ->
     # One that a run had made before it was killed.
     new = {"name": "lines", "config": wanted["lines"], "initial_state": "STOPPED"}
     declared.worker.ask("/connectors", "POST", new)
+    # Workers do not list it at once, so a run may make it again.
+    change.take(rest.Rest(declared.question), Step("create", "lines"), Wanted(wanted))
     assert declared.change(**given) == ""
     until(lambda: copy.exists() and copy.read_text() == "two\n", "the second line")
     assert declared.compare(**given)["changes"] == []

@@ -130,8 +130,10 @@ def take(rest: Rest, step: Step, wanted: Wanted) -> None:
         else:
             rest("DELETE", path)
     except Refused as refused:
-        if step.does not in ("restart", "delete") or refused.status != 404:
-            # What is not there any more somebody else has deleted.
+        # What is not there any more somebody else has deleted. What was just made is listed only
+        # once it has a state, so it may be made twice.
+        is_gone = step.does in ("restart", "delete") and refused.status == 404
+        if not (is_gone or refused.exists):
             sys.exit(f"{step.name}: {refused}")
 
 

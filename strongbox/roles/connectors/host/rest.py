@@ -38,7 +38,9 @@ class Refused(Exception):
     def __init__(self, status: int, why: str) -> None:
         super().__init__(why)
         self.status = status
-        self.passes = status in _PASSING or (status == 500 and "timed out" in why)
+        self.exists = status == 409 and "already exists" in why
+        is_late = status == 500 and "timed out" in why
+        self.passes = (status in _PASSING or is_late) and not self.exists
 
 
 class Rest:
