@@ -10,7 +10,7 @@ export MAVEN_OPTS ?= -XX:TieredStopAtLevel=1 -XX:+UseSerialGC
 # With it set, every process would compile all that it imports.
 unexport PYTHONDONTWRITEBYTECODE
 
-.PHONY: help tools python fetched for-lab prerequisites lab lab-down check libraries \
+.PHONY: help tools python packages fetched for-lab prerequisites lab lab-down check libraries \
   test-libraries test test-hosts test-long bench lock vagrant vagrant-box vagrant-down \
   vagrant-prerequisites
 
@@ -58,6 +58,9 @@ $(STAMP): requirements.lock pyproject.toml libraries/python/pyproject.toml | pyt
 
 tools: $(STAMP)
 
+packages: python
+	@python3 lab/prerequisites.py
+
 fetched: python
 	@python3 -m lab.fetch
 
@@ -66,7 +69,7 @@ for-lab:
 	@$(MAKE) --no-print-directory -j2 $(STAMP) fetched
 
 prerequisites: for-lab
-	@python3 lab/prerequisites.py
+	@$(MAKE) --no-print-directory packages
 
 lab: for-lab
 	@$(BIN)/python -m lab run
