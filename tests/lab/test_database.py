@@ -184,6 +184,7 @@ def copies(cluster: Cluster, tmp_path_factory: pytest.TempPathFactory) -> Iterat
                     **_SHOP,
                     "publication.name": "shop",
                     "topic.prefix": "shop",
+                    "table.include.list": "public.orders",
                     "exactly.once.support": "required",
                     "value.converter.schemas.enable": True,
                 },
