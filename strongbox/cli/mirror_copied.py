@@ -251,10 +251,17 @@ def _count(topic: str, source: Side, rest: Sequence[Part]) -> int:
     return count + source.hidden(topic, rest)
 
 
-def go_on(topic: str, source: Side, target: Side, place: list[object] | None = None) -> str:
+class Said(NamedTuple):
+    """:ivar place: where workers go on in the topic."""
+
+    line: str
+    place: Sequence[object] = ()
+
+
+def go_on(topic: str, source: Side, target: Side, by_workers: bool = False) -> Said:
     """Notes what the target has, as MirrorMaker does: it may have come another way.
 
-    :param place: gets the notes instead, where the target's workers copy.
+    :param by_workers: the target's workers copy, so the notes are returned instead.
     :raises OneLine: when the target has more.
     """
     rest, lacks = copied(topic, source, target)
@@ -265,15 +272,16 @@ def go_on(topic: str, source: Side, target: Side, place: list[object] | None = N
         )
     ends = {item.number: item.end for item in target.parts(topic)}
     notes = f"mm2-offsets.{source.name}.internal"
-    if place is not None:
-        place.extend([_of_workers(source.name, topic, item) for item in rest])
     # In a cluster that was made again there is neither.
-    elif any(ends.values()) or target.numbers(notes):
+    if not by_workers and (any(ends.values()) or target.numbers(notes)):
         target.write(notes, (_offset(source.name, topic, item) for item in rest))
     syncs = f"mm2-offset-syncs.{target.name}.internal"
     if source.numbers(syncs):
         source.write(syncs, (_sync(topic, item, ends.get(item.number, 0)) for item in rest))
-    return f"{topic}: {target.name} gets {_count(topic, source, rest)} messages, and what comes"
+    return Said(
+        f"{topic}: {target.name} gets {_count(topic, source, rest)} messages, and what comes",
+        [_of_workers(source.name, topic, item) for item in rest if by_workers],
+    )
 
 
 def _offset(source: str, topic: str, item: Part) -> tuple[bytes, bytes]:
@@ -309,16 +317,18 @@ def _sync(topic: str, item: Part, end: int) -> tuple[bytes, bytes]:
     return struct.pack(f">h{len(name)}si", len(name), name, item.number), struct.pack(">qq", *last)
 
 
-def told(topic: str, source: Side, target: Side) -> str:
+def told(topic: str, source: Side, target: Side) -> Said:
     rest, _ = copied(topic, source, target)
-    return f"{topic}: {_count(topic, source, rest)} messages are not at {target.name} yet"
+    return Said(f"{topic}: {_count(topic, source, rest)} messages are not at {target.name} yet")
 
 
-def last(topic: str, source: Side, target: Side) -> str:
+def last(topic: str, source: Side, target: Side) -> Said:
     """What is known of a source that is gone."""
     times = [some[-1].timestamp()[1] / 1000 for some in _newest(topic, target).values()]
     at = f"{datetime.fromtimestamp(max(times), UTC):%Y-%m-%d %H:%M:%S} UTC" if times else "never"
-    return f"{topic}: the last message at {target.name} was written {at}, and {source.name} is gone"
+    return Said(
+        f"{topic}: the last message at {target.name} was written {at}, and {source.name} is gone"
+    )
 
 
 def report(
@@ -343,8 +353,9 @@ def report(
         if target.name in gone or (resume and gone):
             continue
         file, start = (places or {}).get(target.name, ("", ""))
-        place, before = list[object]() if file else None, len(failed)
-        act = last if source.name in gone else partial(go_on, place=place) if resume else told
+        place, before = list[object](), len(failed)
+        resumed = partial(go_on, by_workers=bool(file))
+        act = last if source.name in gone else resumed if resume else told
         with ThreadPoolExecutor(_AT_ONCE) as pool:
             jobs = {
                 topic: pool.submit(act, topic, replace(source), replace(target))
@@ -352,13 +363,15 @@ def report(
             }
             for topic, job in jobs.items():
                 try:
-                    yield job.result()
+                    said = job.result()
+                    place += said.place
+                    yield said.line
                 except OneLine as error:
                     failed.append(error.message)
                 except ERRORS as error:
                     failed.append(f"{topic}: {reason(error)}")
         # With half a place, workers would copy the other topics anew.
-        if place is not None and len(failed) == before:
+        if file and len(failed) == before:
             if place:
                 _keep(Path(file), place)
                 start += f" --data {shlex.quote(f'connectors_places={Path(file).parent}')}"

@@ -55,7 +55,7 @@ def test_when_the_last_message_came_is_told_of_a_topic_that_keeps_its_own_time(s
     west = side(list_topics=lambda *_: SimpleNamespace(topics={"orders": there}),
                 get_watermark_offsets=lambda *_: (0, 1), assign=lambda _: None,
                 poll=lambda _: said(0))  # fmt: skip
-    assert "was written 2023-11-14 22:13:20 UTC" in last("orders", Side("east", {}), west)
+    assert "was written 2023-11-14 22:13:20 UTC" in last("orders", Side("east", {}), west).line
 
 
 class Kept:
