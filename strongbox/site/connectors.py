@@ -143,7 +143,7 @@ def read(cluster: Cluster) -> Declared:
         unrecorded={
             name: partial(signing_keys.record, record, name, key)
             for name, key in keys.items()
-            if signing_keys.accepted(record, name, key) != signing_keys.accepted(record, name)
+            if not signing_keys.is_recorded(record, name, key)
         },
     )
 

@@ -26,6 +26,7 @@ from strongbox.roles.common.errors import OperatorError
 from strongbox.roles.common.text import decode
 
 _PEM = re.compile(rb"-----BEGIN PUBLIC KEY-----[^-]+-----END PUBLIC KEY-----\n?")
+_Keys = Sequence[ec.EllipticCurvePublicKey]
 
 
 class SigningKeyError(OperatorError):
@@ -39,11 +40,15 @@ def new() -> bytes:
 
 def record(folder: Path, writer: str, private: bytes) -> None:
     """Has readers accept a key, beside those that they accept already."""
-    keys = _with(folder, writer, private)
-    if len(keys) > len(_load(folder, writer)):
+    known = _load(folder, writer)
+    if missing := _missing(known, writer, private):
         folder.mkdir(mode=0o755, exist_ok=True)
-        data = (_public(item, Encoding.PEM) for item in keys)
+        data = (_public(item, Encoding.PEM) for item in (*missing, *known))
         files.write(_path(folder, writer), b"".join(data), 0o644)
+
+
+def is_recorded(folder: Path, writer: str, private: bytes) -> bool:
+    return not _missing(_load(folder, writer), writer, private)
 
 
 def accepted(folder: Path, writer: str, coming: bytes | None = None) -> list[str]:
@@ -51,11 +56,13 @@ def accepted(folder: Path, writer: str, coming: bytes | None = None) -> list[str
 
     :param coming: a private key; they are told as they will be once that is on record.
     """
-    keys = _load(folder, writer) if coming is None else _with(folder, writer, coming)
-    return [_text(key) for key in keys]
+    known = _load(folder, writer)
+    missing = () if coming is None else _missing(known, writer, coming)
+    return [_text(key) for key in (*missing, *known)]
 
 
-def _with(folder: Path, writer: str, private: bytes) -> Sequence[ec.EllipticCurvePublicKey]:
+def _missing(known: _Keys, writer: str, private: bytes) -> _Keys:
+    """Its public half, unless that is among them."""
     try:
         key = load_pem_private_key(decode(private).encode(), None)
     except (ValueError, TypeError):
@@ -65,15 +72,14 @@ def _with(folder: Path, writer: str, private: bytes) -> Sequence[ec.EllipticCurv
             f"the signing key of {writer} is no private key on P-256 in PEM, without a password: "
             "restore it, or delete it to have a new one made"
         )
-    known = _load(folder, writer)
-    return known if _text(key.public_key()) in map(_text, known) else [key.public_key(), *known]
+    return [] if _text(key.public_key()) in map(_text, known) else [key.public_key()]
 
 
 def _path(folder: Path, writer: str) -> Path:
     return folder / f"writer-{writer}.pem"
 
 
-def _load(folder: Path, writer: str) -> Sequence[ec.EllipticCurvePublicKey]:
+def _load(folder: Path, writer: str) -> _Keys:
     path = _path(folder, writer)
     if not path.exists():
         return []
