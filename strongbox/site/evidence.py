@@ -160,7 +160,7 @@ def _declared(
         weaker=choices,
         accepted={name: item.model_dump() for name, item in node.evidence.accepted.items()},
         texts=node.evidence.requirements,
-        plugins=here.plugins,
+        installed=here.software,
     )
 
 

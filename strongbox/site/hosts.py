@@ -250,6 +250,11 @@ class HostSite:
         return [own, *self._all("obstacles")]
 
     @property
+    def software(self) -> list[str]:
+        """Folders of all that its roles install."""
+        return [*self._all("software")]
+
+    @property
     def listeners(self) -> list[Listener]:
         """Ports that are meant to be open."""
         return [*(item for _, item in self.certificates.listeners), *self._all("listeners")]
@@ -267,12 +272,6 @@ class HostSite:
     @property
     def connectors(self) -> ConnectorsHost | None:
         return connectors.host(self.cluster, self.node)
-
-    @property
-    def plugins(self) -> list[str]:
-        """Folders with what a worker runs beside Kafka."""
-        worker = self.connectors
-        return [item.directory for item in worker.plugins()] if worker else []
 
     @property
     def zookeeper(self) -> ZookeeperHost | None:

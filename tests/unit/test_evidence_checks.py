@@ -286,13 +286,10 @@ def test_workers_have_faults_of_their_own():
 
 
 def test_software_is_compared_with_what_was_written_down():
-    jars = "/opt/strongbox/redaction/1b:/opt/strongbox/dist/0a-x-3.8.6/libs/*"
-    assert question(declared(command=["java", "-cp", jars]))["installed"] == {
-        "/opt/strongbox/redaction/1b": "/etc/strongbox/redaction-1b.sha256",
-        "/opt/strongbox/dist/0a-x-3.8.6": "/etc/strongbox/dist-0a-x-3.8.6.sha256",
-    }
-    assert question(declared(command=[], plugins=["/opt/strongbox/plugins/2c/a"]))["installed"] == {
-        "/opt/strongbox/plugins/2c/a": "/etc/strongbox/plugins-2c-a.sha256"
+    folders = "/opt/strongbox/dist/0a-x-3.8.6", "/opt/strongbox/plugins/2c/a"
+    assert question(declared(installed=folders))["installed"] == {
+        folders[0]: "/etc/strongbox/dist-0a-x-3.8.6.sha256",
+        folders[1]: "/etc/strongbox/plugins-2c-a.sha256",
     }
     said = seen()
     said["installed"]["/opt/strongbox/dist/0a"]["recorded"] = False

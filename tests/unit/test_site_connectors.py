@@ -6,11 +6,12 @@ import pytest
 from pyrage import x25519
 
 from strongbox.declared.cluster import Declared, load
+from strongbox.roles.common.archive import record
 from strongbox.roles.common.settings import SettingsError
 from strongbox.roles.messages import signing_keys
 from strongbox.roles.tls import identities, leaf
 from strongbox.roles.tls.leaf import AuthorityName
-from strongbox.site import fleet, name_problem, user_problems
+from strongbox.site import fleet, name_problem, site, user_problems
 from strongbox.site.connectors import configs, plugin_problems, plugins, questions
 from tests.unit.tls_support import YEAR, make_cluster
 
@@ -66,7 +67,11 @@ def test_readers_are_told_a_signing_key_as_they_will_be_once_it_is_on_record(tmp
     key = signing_keys.new()
     without, planned = configs(declared, {}), configs(declared, {}, {"shop-db": key})
     assert not [*declared.authority_folder.iterdir()]
-    signing_keys.record(declared.authority_folder / identities.FOLDER, "shop-db", key)
+    of = declared.authority_folder / identities.FOLDER, "shop-db"
+    assert not signing_keys.is_recorded(*of, key)
+    signing_keys.record(*of, key)
+    assert signing_keys.is_recorded(*of, key)
+    assert not signing_keys.is_recorded(*of, signing_keys.new())
     assert without != planned == configs(declared, {})
 
 
@@ -99,6 +104,18 @@ def test_a_plugin_lies_alone_in_its_folder(tmp_path):
     found = plugins(cluster(connect_plugins={"debezium": settings}))["debezium"]
     assert found.directory == f"/opt/strongbox/plugins/{'ab' * 8}/debezium"
     assert found.base == f"/opt/strongbox/plugins/{'ab' * 8}"
+
+
+def test_plugins_are_written_down_and_compared_like_other_software(tmp_path):
+    archive = tmp_path / "plugin.tar.gz"
+    archive.touch()
+    settings = {"archive": str(archive), "archive_sha512": "ab" * 64}
+    kafka = {"kafka_archive": str(archive), "kafka_archive_sha512": "cd" * 64}
+    own = {"zk": {"zookeeper_archive": str(archive), "zookeeper_archive_sha512": "cd" * 64}}
+    here = site(cluster(own, connect_plugins={"debezium": settings}, **kafka), "connect1")
+    plugin = f"/opt/strongbox/plugins/{'ab' * 8}/debezium"
+    assert here.hardening.software == [here.running.software, here.redactor.directory, plugin]
+    assert record(plugin) in here.base.paths
 
 
 def test_certificates_are_known_without_plugins():

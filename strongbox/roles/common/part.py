@@ -42,6 +42,11 @@ class Part:
         return ()
 
     @property
+    def software(self) -> Iterable[str]:
+        """Folders that it installs: a run writes down what is in them, a verification compares."""
+        return ()
+
+    @property
     def accounts(self) -> Iterable[str]:
         """Of services, each with a group of its name."""
         return ()

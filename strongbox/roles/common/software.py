@@ -26,10 +26,13 @@ class Software(Part):
         return *self.here.node.common.packages, *system(self.here.name).programs
 
     @property
+    def software(self) -> Iterable[str]:
+        return self.here.archive.directory, self.here.redactor.directory
+
+    @property
     def looked_at(self) -> Iterable[str]:
-        kafka, classes = self.here.archive, self.here.redactor.directory
-        folders = kafka.directory, classes
-        return kafka.libs, kafka.old_jar, *folders, *map(archive.record, folders)
+        kafka = self.here.archive
+        return kafka.libs, kafka.old_jar, *self.software, *map(archive.record, self.here.software)
 
 
 class RunningService(Part):

@@ -7,7 +7,7 @@ from dataclasses import dataclass
 from functools import cached_property
 from typing import Any
 
-from strongbox.roles.common.archive import Archive, record
+from strongbox.roles.common.archive import Archive
 from strongbox.roles.common.claims import Check, RoleClaim
 from strongbox.roles.common.operations import installed_archive
 from strongbox.roles.common.part import Part
@@ -55,8 +55,12 @@ class Connectors(Part):
         """None on a host that is no worker."""
         return self.here.connectors
 
+    @cached_property
+    def _plugins(self) -> Sequence[Archive]:
+        return self.host.plugins() if self.host else ()
+
     def install(self) -> None:
-        for item in self.host.plugins() if self.host else ():
+        for item in self._plugins:
             installed_archive(name=f"Connectors: {item.source}", archive=item)
 
     @property
@@ -68,9 +72,12 @@ class Connectors(Part):
     files = folders
 
     @property
+    def software(self) -> Iterable[str]:
+        return [item.directory for item in self._plugins]
+
+    @property
     def looked_at(self) -> Iterable[str]:
-        plugins = self.host.plugins() if self.host else ()
-        return [path for item in plugins for path in (item.held, record(item.directory))]
+        return [item.held for item in self._plugins]
 
     @property
     def stores(self) -> Mapping[str, Store]:

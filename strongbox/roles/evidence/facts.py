@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import json
-import re
 from collections.abc import Mapping, Sequence
 from dataclasses import asdict
 from pathlib import Path
@@ -62,7 +61,6 @@ def understood(program: str, said: Mapping[str, Any], answers: int = 0) -> Mappi
 def question(declared: Expected) -> dict[str, Any]:
     """What `probes/look.py` is asked."""
     user = declared.user
-    named = re.findall(rf"{SOFTWARE}/\w+/[\w.-]+", " ".join(declared.command))
     service = {"users": [user], "groups": [user], "closed": 0o077}
     return {
         **{name: getattr(declared, name) for name in _AS_DECLARED},
@@ -85,7 +83,7 @@ def question(declared: Expected) -> dict[str, Any]:
             "/etc/strongbox": {"users": ["root"], "groups": ["root", user], "closed": 0o022},
             SOFTWARE: {"users": ["root"], "groups": ["root"], "closed": 0o022},
         },
-        "installed": {folder: record(folder) for folder in (*named, *declared.plugins)},
+        "installed": {folder: record(folder) for folder in declared.installed},
     }
 
 

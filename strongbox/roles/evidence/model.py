@@ -87,7 +87,7 @@ class Expected:
     :param weaker: what settings permit that is weaker than the default.
     :param accepted: the ``reason`` for such a choice, and ``until`` when it is right, by setting.
     :param texts: that the company answers to: keys of `requirements.TEXTS`.
-    :param plugins: folders with software that the command does not name.
+    :param installed: folders with software, each of which a run has written down.
     """
 
     name: str
@@ -114,7 +114,7 @@ class Expected:
     weaker: Sequence[str] = ()
     accepted: Mapping[str, Mapping[str, str]] = field(default_factory=dict)
     texts: Sequence[str] = ("pci-dss", "hipaa", "nist-800-53")
-    plugins: Sequence[str] = ()
+    installed: Sequence[str] = ()
 
 
 def setting_of(choice: str) -> str:

@@ -73,7 +73,7 @@ class Hardening(Part):
             root=root,
             java=node.common.java,
             guard=guard.command if guard else "",
-            software=[running.software, self.here.redactor.directory, *self.here.plugins],
+            software=self.here.software,
         )
 
     @property
