@@ -62,14 +62,14 @@ packages: python
 	@python3 lab/prerequisites.py
 
 fetched: python
-	@python3 -m lab.fetch
+	@python3 -m lab.fetch $(FOR)
 
 # What waits for the network, beside what keeps a processor busy.
 for-lab:
 	@$(MAKE) --no-print-directory -j2 $(STAMP) fetched
 
-prerequisites: for-lab
-	@$(MAKE) --no-print-directory packages
+prerequisites:
+	@$(MAKE) --no-print-directory for-lab FOR=tests
 
 lab: for-lab
 	@$(BIN)/python -m lab run
@@ -111,9 +111,9 @@ test-libraries: $(STAMP) | $(KAFKA_4)
 # taken down whatever the outcome, so that nothing is left running. They take longest, so they go first.
 define on_labs
 @export STRONGBOX_LAB=test; \
-  nice -n -5 $(BIN)/pytest -v -n 5 --no-loadscope-reorder --durations=15 $(1); status=$$?; \
-  for kind in b c d e f g k m n o p q r s t u v w; do \
-    said=$$($(BIN)/python -m lab --name test$$kind down 2>&1) || { status=1; echo "$$said"; }; \
+  nice -n -5 $(BIN)/pytest -v -n $(2) --no-loadscope-reorder --durations=15 $(1); status=$$?; \
+  shopt -s nullglob; for left in .lab/test[b-w]; do \
+    said=$$($(BIN)/python -m lab --name $${left#*/} down 2>&1) || { status=1; echo "$$said"; }; \
   done; exit $$status
 endef
 
@@ -121,9 +121,10 @@ endef
 test: prerequisites
 	@$(MAKE) --no-print-directory -j4 test-hosts check test-libraries
 
+# Three at a time: with more, each lab is up for longer, and idle servers take processor time too.
 test-hosts: $(STAMP) | $(KAFKA_4)
 	@echo '--> tests on disks, containers and hosts with kernels of their own (the longest part)'
-	$(call on_labs,tests/lab tests/machine)
+	$(call on_labs,tests/lab tests/machine,3)
 
 # All that `make test` has, and what is left out there for its time: each reboot, each moment of a
 # kill, 2,000 examples of each property. In parts, as all of them take hours.
@@ -151,7 +152,7 @@ PART ?= checks keys properties $(PARTS)
 
 test-long: $(PART:%=test-long-%)
 
-test-long-checks: check test-libraries
+test-long-checks: test
 
 test-long-keys test-long-properties: test-long-%: prerequisites
 	@STRONGBOX_THOROUGH=1 $(BIN)/pytest -q -n auto --dist worksteal $(IN_$*)
@@ -159,7 +160,7 @@ test-long-keys test-long-properties: test-long-%: prerequisites
 test-long-cluster test-long-connect: libraries
 $(PARTS:%=test-long-%): export STRONGBOX_THOROUGH := 1
 $(PARTS:%=test-long-%): test-long-%: prerequisites
-	$(call on_labs,$(IN_$*:%=tests/lab/test_%.py))
+	$(call on_labs,$(IN_$*:%=tests/lab/test_%.py),5)
 
 bench: prerequisites
 	@$(BIN)/python -m bench.converge

@@ -1,7 +1,7 @@
 """Installs what runs hosts, and fetches what they are made from: ``python3 -m lab.fetch``.
 
 `lab up` fetches the same when it was not done. This needs the standard library only, so it can go
-on while the virtual environment is made.
+on while the virtual environment is made. With ``tests`` after it, what those need comes too.
 """
 
 from __future__ import annotations
@@ -31,13 +31,14 @@ def main() -> None:
     def say(line: str) -> None:
         print(f"{line}\n", end="", flush=True)  # whole, though several threads speak
 
+    programs = prerequisites.PROGRAMS if sys.argv[1:] == ["tests"] else prerequisites.LAB
     try:
         lab = current()
         prerequisites.main(prerequisites.IMAGE)
         with ThreadPoolExecutor(3) as pool:
             # It takes longest, so it begins before the other packages are there.
             parts: list[Future[object]] = [pool.submit(image.build, lab.images, say)]
-            prerequisites.main(prerequisites.LAB)
+            prerequisites.main(programs)
             parts.append(pool.submit(kernel.fetch, lab.archives, say))
             parts.append(pool.submit(kafka, lab.archives, say))
         for part in parts:

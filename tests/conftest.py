@@ -7,8 +7,9 @@ from pathlib import Path
 import pytest
 from hypothesis import settings
 
-from lab.dist.__main__ import unpack
+from lab.dist.__main__ import KAFKA_3
 from tests.examples import THOROUGH, examples
+from tests.machine.software import jars
 
 # A busy machine is no failure, and short runs all try the same.
 settings.register_profile("strongbox", examples(100, most=100), derandomize=not THOROUGH)
@@ -22,6 +23,6 @@ def pytest_runtest_logreport(report: pytest.TestReport) -> None:
 
 
 @pytest.fixture(scope="session")
-def libs(tmp_path_factory: pytest.TempPathFactory) -> Path:
+def libs() -> Path:
     """The folder of Kafka's own jars."""
-    return unpack(tmp_path_factory.mktemp("kafka"))
+    return jars(KAFKA_3)

@@ -12,8 +12,14 @@ from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 
 HANGS_S = 3600.0
-# Short programs take half the processor time with the quick compiler alone.
-JAVA = ("java", "-XX:TieredStopAtLevel=1", "-XX:+UseSerialGC")
+# Short programs take half the processor time with the quick compiler alone. With that, the ten
+# thousand rounds by which Kafka encrypts its copy of each key in memory would take seconds.
+JAVA = (
+    "java",
+    "-XX:TieredStopAtLevel=1",
+    "-XX:+UseSerialGC",
+    "-Dkeystore.pkcs12.keyPbeIterationCount=1",
+)
 
 
 def until(condition: Callable[[], object], what: str, every_s: float = 0.2) -> None:

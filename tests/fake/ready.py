@@ -13,6 +13,7 @@ from functools import cache
 from pathlib import Path
 
 import pyinfra_cli.main
+import pyrage
 from botocore import session
 from pyinfra.api import arguments, connectors
 
@@ -27,6 +28,7 @@ from strongbox.roles.kafka import files as kafka
 from strongbox.roles.zookeeper import files as zookeeper
 from strongbox.running.process import end
 from strongbox.site import parts
+from tests.unit.tls_support import FastAge
 
 ROLES = Path(strongbox.roles.__file__).parent
 COMMANDS = {"pyinfra": pyinfra_cli.main.main, "strongbox": strongbox.cli.main}
@@ -83,6 +85,7 @@ def main():
 
 if __name__ == "__main__":
     aws.time = Clock()
+    pyrage.passphrase = FastAge
     lifecycle.SETTLES_S = 0.0  # recorded hosts say the same again
     for templates in (kafka._TEMPLATES, zookeeper._TEMPLATES):
         for name in templates.list_templates(extensions=["j2"]):

@@ -18,6 +18,7 @@ from cryptography.hazmat.primitives.serialization import Encoding, NoEncryption,
 from strongbox.roles.tls import keys, new_authority, stores
 from strongbox.roles.tls.passphrase import Passphrase
 from tests import signing_ca
+from tests.examples import takes_long
 from tests.fake.conftest import forked_run
 from tests.signing_ca import DAY, pem
 from tests.unit.tls_support import FastAge
@@ -231,6 +232,7 @@ FAULTS = {
 }
 
 
+@takes_long
 def test_a_signer_that_fails_leaves_what_is_in_use(signs):
     signs.stores = ("client", *FAULTS)
     assert signs.run().startswith("0 ")

@@ -12,6 +12,7 @@ from click.testing import CliRunner
 
 from strongbox import project as project_folder
 from strongbox.cli import main
+from tests.examples import takes_long
 from tests.fake.conftest import PROJECT, forked_run
 from tests.fake.test_guards import RELEASED
 from tests.installed import Repository, environment, install
@@ -89,6 +90,7 @@ def test_it_is_pinned_whichever_installer_wrote_down_what(written, named, tmp_pa
     assert project_folder.requirement() == (f"kafka-strongbox @ {wheel.as_uri()}#sha256={DIGEST}")
 
 
+@takes_long
 def test_an_upgrade_as_the_page_says(tmp_path):
     """From what is 0.1.0, as all releases were once."""
     (commands,) = re.findall(r"```sh\n(.*?)```", (PROJECT / "docs/upgrades.md").read_text(), re.S)

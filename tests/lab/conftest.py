@@ -23,7 +23,7 @@ from xdist.workermanage import WorkerController
 
 from lab import lifecycle, network
 from lab.__main__ import ssh_command
-from lab.dist.__main__ import KAFKA_3, Release
+from lab.dist.__main__ import KAFKA_3, KAFKA_4, Release
 from lab.state import NSPAWN, PROJECT, Lab
 from strongbox.roles.custody import identity
 from tests.examples import THOROUGH
@@ -40,20 +40,14 @@ _HOSTS_OF_THEIR_OWN = {
     "test_lab_uml.py", "test_migration.py", "test_moves.py", "test_new_host.py", "test_redhat.py",
     "test_volumes_boot.py", "test_volumes_hosts.py", "test_volumes_key_life.py",
 }  # fmt: skip
-# The cluster of containers is made twice, so that these run beside the others, in this order: the
-# last ones leave it with other settings.
+# These come last on the cluster of containers, in this order, as the last ones leave it with other
+# settings. In a thorough run they have a second one.
 _FAULTS = (
     "test_faults.py", "test_hardening.py", "test_kafka_guards.py", "test_zookeeper_faults.py",
     "test_access.py", "test_rotation.py", "test_rotation_kills.py", "test_site_restarts.py",
 )  # fmt: skip
 # Those that CI waits for, the dearest first; then all others, and those that it leaves out.
-_DEAREST = (
-    "cluster", "faults", "test_volumes_hosts.py", "test_new_host.py",
-    "machine/test_access.py", "machine/test_volumes_keys.py", "machine/test_tokens.py",
-    "machine/test_messages_rotation.py", "machine/test_releases.py",
-    "machine/test_connect.py", "machine/test_volumes_devices.py",
-    "machine/test_volumes_key_deploys.py",
-)  # fmt: skip
+_DEAREST = ("cluster", "faults", "test_volumes_hosts.py", "machine", "disks")
 _WITH = """\
 import runpy
 _lab = runpy.run_path({lab!r})
@@ -219,7 +213,8 @@ class Cluster:
     def up(self, *options: str, release: Release = KAFKA_3, **environment: str) -> None:
         """Hosts as new, and what a first run of site.py needs beside them."""
         self.resize(*options, **environment)
-        identity.create(self.lab.identity)
+        if not self.lab.identity.exists():
+            identity.create(self.lab.identity)
         for words in (
             ("lab.dist", "--release", release.version),
             ("strongbox", "ca", "init", "-i", INVENTORY),
@@ -351,10 +346,10 @@ def _hosts(nodeid: str) -> str:
     """Which hosts a test has: others with the same name have the same."""
     file = Path(nodeid.partition("::")[0])
     if file.parent.name != "lab":
-        return f"{file.parent.name}/{file.name}"
+        return "disks" if file.name.startswith("test_volumes") else "machine"
     if file.name in _HOSTS_OF_THEIR_OWN:
         return file.name
-    return "faults" if file.name in _FAULTS else "cluster"
+    return "faults" if THOROUGH and file.name in _FAULTS else "cluster"
 
 
 def pytest_collection_modifyitems(items: list[pytest.Item]) -> None:
@@ -365,7 +360,7 @@ def pytest_collection_modifyitems(items: list[pytest.Item]) -> None:
         others = len(_DEAREST) + (hosts in _HOSTS_OF_THEIR_OWN)
         return (
             _DEAREST.index(hosts) if hosts in _DEAREST else others,
-            _FAULTS.index(file) if hosts == "faults" else 0,
+            _FAULTS.index(file) if file in _FAULTS and hosts != "machine" else -1,
         )
 
     items.sort(key=place)
@@ -401,11 +396,16 @@ def leaving(ready: subprocess.Popen[str]) -> Iterator[Cluster]:
 
 @pytest.fixture(scope="module")
 def encrypted(ready: subprocess.Popen[str]) -> Iterator[Cluster]:
-    """Hosts with kernels of their own; everything lies on LUKS, a broker's data on its own disks.
-    Two of them, and six in a thorough run."""
-    sizes = ("3", "3", "2") if THOROUGH else ("1", "1", "1")
-    names = ("--zookeepers", "--brokers", "--data-disks")
-    asked = (word for pair in zip(names, sizes, strict=True) for word in pair)
+    """Hosts with kernels of their own; everything lies on LUKS.
+
+    In a thorough run six with ZooKeeper, and a broker's data on its own disks. Otherwise a
+    controller and a broker with what the containers lack: Kafka 4, which is not in their image.
+    """
+    asked = (
+        ("--zookeepers", "3", "--brokers", "3", "--data-disks", "2")
+        if THOROUGH
+        else ("--controllers", "1", "--brokers", "1")
+    )
     yield from provisioned(lab_beside("k"), ready, "--driver", "uml", *asked)
 
 
@@ -416,6 +416,8 @@ def lab_beside(kind: str) -> Lab:
 
 def provisioned(lab: Lab, ready: subprocess.Popen[str], *options: str) -> Iterator[Cluster]:
     made = Cluster(lab, ready=ready)
+    if not THOROUGH:  # the process that is ready makes authorities whose keys open quickly
+        made.up(*options, release=KAFKA_4 if "--controllers" in options else KAFKA_3)
     result = made.python("-m", "lab", "run", "--no-verify", "--messages", "100", *options)
     assert result.returncode == 0, (result.stdout + result.stderr)[-6000:]
     made.info = json.loads(made.tool("info", "--json"))

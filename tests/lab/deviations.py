@@ -274,38 +274,44 @@ WITHOUT_MIRRORS = (
 )
 
 _SYSCTL = "sysctl -q -p /etc/sysctl.d/zz-strongbox.conf"
-# Of hosts with kernels and volumes of their own.
-ON_OWN_KERNELS = (
-    Deviation("a core file for each crash", "kafka1", "host.core-pattern",
-              do="sysctl -qw kernel.core_pattern=core", undo=_SYSCTL),
-    Deviation("cores of programs that changed their user", "kafka1", "host.suid-dumpable",
-              do="sysctl -qw fs.suid_dumpable=1", undo=_SYSCTL),
-    Deviation("processes that their user can trace", "kafka1", "host.ptrace",
-              do="sysctl -qw kernel.yama.ptrace_scope=1", undo=_SYSCTL),
-    Deviation("another kernel setting", "zk1", "host.sysctls",
-              do="sysctl -qw vm.max_map_count=65530", undo=_SYSCTL),
-    Deviation("a clock that is ahead", "zk1", "host.clock",
-              do="date -s '100 seconds'", undo="date -s '100 seconds ago'"),
-    Deviation("swap on a disk", "zk1", "host.swap",
-              do="umask 077; dd if=/dev/zero of=/swapfile bs=1M count=16 status=none; "
-                 "mkswap /swapfile >/dev/null; swapon /swapfile",
-              undo="swapoff /swapfile; rm /swapfile"),
-    Deviation("hibernation", "kafka1", "host.system",
-              do="systemctl -q unmask hibernate.target",
-              undo="systemctl -q mask hibernate.target"),
-    Deviation("a volume from which programs can run", "kafka1", "volumes.declared",
-              do="mount -o remount,exec /srv/strongbox",
-              undo="mount -o remount,noexec /srv/strongbox"),
-    Deviation("a folder on another device", "kafka1", "volumes.encrypted",
-              do=f"mkdir -m 700 {_KAFKA}/tmp/plain; "
-                 f"mount -t tmpfs -o mode=700,uid=kafka,gid=kafka plain {_KAFKA}/tmp/plain",
-              undo=f"umount {_KAFKA}/tmp/plain; rmdir {_KAFKA}/tmp/plain"),
-    # The next run of site.py takes a new backup.
-    Deviation("a header that differs from its backup", "kafka1", "volumes.keys",
-              do="echo '{\"type\":\"other\",\"keyslots\":[]}' | "
-                 "cryptsetup token import --token-id 31 /dev/disk/by-id/lab-main",
-              undo="cryptsetup token remove --token-id 31 /dev/disk/by-id/lab-main"),
-)  # fmt: skip
+
+
+def on_own_kernels(other: str) -> tuple[Deviation, ...]:
+    """Of hosts with kernels and volumes of their own.
+
+    :param other: one that is no broker.
+    """
+    return (
+        Deviation("a core file for each crash", "kafka1", "host.core-pattern",
+                  do="sysctl -qw kernel.core_pattern=core", undo=_SYSCTL),
+        Deviation("cores of programs that changed their user", "kafka1", "host.suid-dumpable",
+                  do="sysctl -qw fs.suid_dumpable=1", undo=_SYSCTL),
+        Deviation("processes that their user can trace", "kafka1", "host.ptrace",
+                  do="sysctl -qw kernel.yama.ptrace_scope=1", undo=_SYSCTL),
+        Deviation("another kernel setting", other, "host.sysctls",
+                  do="sysctl -qw vm.max_map_count=65530", undo=_SYSCTL),
+        Deviation("a clock that is ahead", other, "host.clock",
+                  do="date -s '100 seconds'", undo="date -s '100 seconds ago'"),
+        Deviation("swap on a disk", other, "host.swap",
+                  do="umask 077; dd if=/dev/zero of=/swapfile bs=1M count=16 status=none; "
+                     "mkswap /swapfile >/dev/null; swapon /swapfile",
+                  undo="swapoff /swapfile; rm /swapfile"),
+        Deviation("hibernation", "kafka1", "host.system",
+                  do="systemctl -q unmask hibernate.target",
+                  undo="systemctl -q mask hibernate.target"),
+        Deviation("a volume from which programs can run", "kafka1", "volumes.declared",
+                  do="mount -o remount,exec /srv/strongbox",
+                  undo="mount -o remount,noexec /srv/strongbox"),
+        Deviation("a folder on another device", "kafka1", "volumes.encrypted",
+                  do=f"mkdir -m 700 {_KAFKA}/tmp/plain; "
+                     f"mount -t tmpfs -o mode=700,uid=kafka,gid=kafka plain {_KAFKA}/tmp/plain",
+                  undo=f"umount {_KAFKA}/tmp/plain; rmdir {_KAFKA}/tmp/plain"),
+        # The next run of site.py takes a new backup.
+        Deviation("a header that differs from its backup", "kafka1", "volumes.keys",
+                  do="echo '{\"type\":\"other\",\"keyslots\":[]}' | "
+                     "cryptsetup token import --token-id 31 /dev/disk/by-id/lab-main",
+                  undo="cryptsetup token remove --token-id 31 /dev/disk/by-id/lab-main"),
+    )  # fmt: skip
 
 
 def started_so(unit: str, deviations: Iterable[Deviation]) -> str:

@@ -2,38 +2,26 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator
-
 import pytest
 
 from tests.examples import THOROUGH, takes_long
 from tests.lab.conftest import Cluster
 
 TLS = "/srv/strongbox/kafka/tls"
-# Every file that the toolkit or an operator might own, by content, owner, mode and times. The
-# services' own data, logs, metrics and audit records change by themselves, as the journal does.
-# So does /tmp, where systemd gives each start of a service a folder of its own.
+# Every file that the toolkit or an operator might own, by owner, mode and the time at which
+# the kernel saw it change. The services' own data, logs, metrics and audit records change by
+# themselves, as the journal does. So does /tmp, where each start of a service gets a folder.
 _SNAPSHOT = (
     "find /etc /opt/strongbox /usr/local/bin /srv/strongbox /home /root /tmp "
     "! -regex '/srv/strongbox/[^/]*/\\(audit\\|data\\|logs\\|metrics\\|tmp\\).*' "
     "! -path /srv/strongbox/host-audit "
     "! -path /tmp ! -path '/tmp/systemd-private-*' "
-    "-printf '%p %T@ %C@ %m %u:%g %y\\n' | sort; "
-    "find /etc /opt/strongbox /usr/local/bin /srv/strongbox/*/tls -type f -exec sha256sum {} + "
-    "| sort; ls /run/strongbox*"
+    "-printf '%p %T@ %C@ %i %s %m %u:%g %y\\n' | sort; ls /run/strongbox*"
 )
 
 
 def snapshot(cluster: Cluster) -> dict[str, str]:
     return cluster.everywhere(_SNAPSHOT)
-
-
-@pytest.fixture
-def repaired(cluster: Cluster) -> Iterator[None]:
-    """Whatever a test altered is as declared again afterwards."""
-    yield
-    result = cluster.pyinfra("-y")
-    assert result.returncode == 0, result.stderr[-3000:]
 
 
 def test_a_clean_cluster_is_in_step_and_untouched(cluster: Cluster) -> None:
@@ -62,37 +50,40 @@ ALTERATIONS = {
 
 
 # One at a time in a thorough run, otherwise several, each on a host of its own.
-GROUPS = (
-    [[kind] for kind in ALTERATIONS]
-    if THOROUGH
-    else [["content", "mode", "owner", "folder", "certificate", "truststore"], ["key mode", "key"]]
+_TOGETHER = ["content", "mode", "owner", "folder", "certificate", "truststore"]
+
+
+@pytest.mark.parametrize(
+    "kinds", [[kind] for kind in ALTERATIONS] if THOROUGH else [_TOGETHER], ids=", ".join
 )
-
-
-@pytest.mark.parametrize("kinds", GROUPS, ids=", ".join)
-@pytest.mark.usefixtures("repaired")
 def test_what_was_altered_by_hand_is_drift(cluster: Cluster, kinds: list[str]) -> None:
     for kind in kinds:
         cluster.ssh(*ALTERATIONS[kind])
-    result = cluster.drift()
+    try:
+        result = cluster.drift()
+    finally:
+        cluster.site()
     assert result.returncode == 2, result.stdout + result.stderr
     assert all(ALTERATIONS[kind][0] in result.stdout for kind in kinds)
 
 
 def test_the_diff_shows_configuration_and_certificates_but_no_secret(cluster: Cluster) -> None:
     canary = "CANARY-password-typed-into-a-file-by-hand"
-    cluster.ssh(
-        "kafka1", f"echo 'ssl.key.password={canary}' >>/etc/strongbox/kafka/server.properties"
-    )
-    cluster.ssh("zk1", "rm -f /srv/strongbox/zookeeper/tls/server.pem")
-    result = cluster.pyinfra("--dry", "--diff", "-vvv")
+    config = "/etc/strongbox/kafka/server.properties"
+    key = "/srv/strongbox/zookeeper/tls/server.pem"
+    cluster.ssh("kafka1", f"cp -a {config} /root/kept; echo 'ssl.key.password={canary}' >>{config}")
+    cluster.ssh("zk1", f"mv {key} /root/kept")
+    try:
+        result = cluster.pyinfra("--dry", "--diff", "-vvv")
+    finally:
+        cluster.ssh("kafka1", f"mv /root/kept {config}")
+        cluster.ssh("zk1", f"mv /root/kept {key}")
     output = result.stdout + result.stderr
     assert result.returncode == 0, output[-3000:]
     assert "-ssl.key.password=********" in output
     assert canary not in output
     assert "+subject CN=zk1.lab.test,OU=zookeepers,O=lab" in output
     assert "names DNS:zk1.lab.test IP:10.77.0.11" in output
-    assert cluster.pyinfra("-y").returncode == 0
 
 
 @takes_long

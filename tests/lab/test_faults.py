@@ -31,11 +31,13 @@ def test_an_archive_with_a_wrong_digest_installs_nothing(cluster: Cluster) -> No
     serves(cluster)
 
 
+@takes_long
 def test_authorities_missing(cluster: Cluster, tmp_path: Path) -> None:
     output = said(cluster.pyinfra("-y", "--data", f"tls_authority_dir={tmp_path}"))
     assert "strongbox ca init" in output
 
 
+@takes_long
 def test_a_wrong_passphrase_changes_nothing(cluster: Cluster, tmp_path: Path) -> None:
     canary = "CANARY-a-passphrase-that-is-wrong"
     file = tmp_path / "passphrase"
@@ -53,6 +55,7 @@ def test_a_wrong_passphrase_changes_nothing(cluster: Cluster, tmp_path: Path) ->
     assert cluster.pyinfra("-y").returncode == 0
 
 
+@takes_long
 def test_other_authorities_are_refused(cluster: Cluster, tmp_path: Path) -> None:
     """Made anew for the same cluster, where the real ones were not at hand."""
     new_authority.create(
@@ -114,6 +117,7 @@ def begun(cluster: Cluster) -> Running:
     return run
 
 
+@takes_long
 def test_a_lock_that_is_lost_stops_the_run(cluster: Cluster) -> None:
     run = begun(cluster)
     cluster.ssh("kafka2", "pkill -f '[f]lock --nonblock 9'")
@@ -208,6 +212,7 @@ def test_a_machine_that_does_not_come_back_keeps_no_other_down(cluster: Cluster)
     assert cluster.active("kafka3") == "active"
 
 
+@takes_long
 def test_a_full_disk_leaves_the_old_store(cluster: Cluster) -> None:
     """The keys' folder is a file system without a free block while a truststore is renewed."""
     tls = "/srv/strongbox/kafka/tls"

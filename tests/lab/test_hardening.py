@@ -97,6 +97,7 @@ def attach(cluster: Cluster, user: str, pid: str) -> str:
     return cluster.ssh(BROKER, f"{as_user} python3 -c {shlex.quote(ATTACH)} {pid}").strip()
 
 
+@takes_long
 def test_a_broker_s_memory_is_neither_read_nor_left_behind(
     cluster: Cluster, changed: Changed
 ) -> None:
@@ -129,6 +130,7 @@ def aborted(cluster: Cluster) -> tuple[str, list[str]]:
     return how, cluster.ssh(BROKER, LEFT).split()
 
 
+@takes_long
 def test_files_that_others_can_read_are_taken_back(cluster: Cluster) -> None:
     """Also what root has left there, and without following a link that the service has made."""
     folder = "/srv/strongbox/kafka"

@@ -41,6 +41,7 @@ def test_a_broker_that_runs_but_does_not_answer_is_waited_for(cluster: Cluster) 
     cluster.assert_in_step()
 
 
+@takes_long
 def test_after_a_loss_of_power_an_empty_broker_costs_no_record(cluster: Cluster) -> None:
     """kafka1 led the partition and is in sync in ZooKeeper's eyes, but its volume is not there."""
     cluster.kafka("topics", "--create", "--topic", "kept", "--replica-assignment", "1:2:3")
@@ -102,6 +103,7 @@ def test_what_only_kafka_can_judge_is_tried_before_anything_changes(
     assert state() == before
 
 
+@takes_long
 def test_what_cannot_change_is_refused_before_anything_does(cluster: Cluster) -> None:
     before = cluster.ssh("kafka1", "sha256sum /etc/strongbox/kafka/* /usr/local/bin/kafka-cli")
     meta = f"{DATA}/meta.properties"

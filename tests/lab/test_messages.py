@@ -10,11 +10,13 @@ import uuid
 from pathlib import Path
 
 from lab.network import inside
+from tests.examples import takes_long
 from tests.lab.clients import bundles, exchange
 from tests.lab.conftest import INVENTORY, Cluster
 from tests.speed import HANGS_S, until
 
 
+@takes_long
 def test_100_000_messages_arrive_in_order(cluster: Cluster) -> None:
     result = cluster.run(*cluster.load("--topic", "bulk", "--messages", "100000"))
     report = json.loads(result.stdout)
@@ -70,6 +72,7 @@ def test_the_wire_shows_no_message(cluster: Cluster, tmp_path: Path) -> None:
         assert listed.stdout, f"nothing was captured on port {port}"
 
 
+@takes_long
 def test_applications_exchange_what_no_broker_can_read(cluster: Cluster, tmp_path: Path) -> None:
     """With what `strongbox client` gives them, for a topic that the inventory declares."""
     text, topic = f"CANARY-{uuid.uuid4().hex}", f"encrypted-{uuid.uuid4().hex[:8]}"

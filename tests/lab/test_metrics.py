@@ -10,7 +10,7 @@ from pathlib import Path
 
 import pytest
 
-from tests.examples import takes_long
+from tests.examples import THOROUGH, takes_long
 from tests.lab.clients import bundles
 from tests.lab.conftest import SITE, Cluster, lab_with, said
 from tests.lab.prometheus import RULES, TEMPLATES, Prometheus, watching
@@ -93,6 +93,7 @@ FIRES = {
 }  # fmt: skip
 
 
+@takes_long
 def test_each_alert_fires_in_its_time(programs: Path, tmp_path: Path) -> None:
     assert FIRES.keys() == RULES.keys()
     tests = []
@@ -136,7 +137,8 @@ def test_a_port_that_is_taken_is_refused_before_anything_changes(cluster: Cluste
         assert cluster.ssh("kafka2", f"stat -c %a {folder}") == "711\n"
     finally:
         cluster.ssh("kafka2", f"systemctl stop taken; chmod 700 {folder}")
-    cluster.assert_in_step()
+    if THOROUGH:
+        cluster.assert_in_step()
 
 
 @takes_long

@@ -32,10 +32,8 @@ _TWO_BROKERS = {
 }
 
 
-@pytest.mark.parametrize(
-    ("others", "release"),
-    [("controllers", KAFKA_4), pytest.param("zookeepers", KAFKA_3, marks=takes_long)],
-)
+@takes_long
+@pytest.mark.parametrize(("others", "release"), [("controllers", KAFKA_4), ("zookeepers", KAFKA_3)])
 def test_new_hosts_become_a_cluster_that_an_upgrade_leaves_as_it_is(
     tmp_path: Path, others: str, release: Release
 ) -> None:

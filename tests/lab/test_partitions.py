@@ -5,6 +5,7 @@ from __future__ import annotations
 import json
 import re
 
+from tests.examples import takes_long
 from tests.lab.conftest import Cluster, said
 
 MOVE = "deploys/move_partitions.py"
@@ -15,6 +16,7 @@ def leaders(cluster: Cluster, topic: str) -> list[str]:
     return re.findall(r"Leader: (\d+)", told)
 
 
+@takes_long
 def test_what_lies_on_one_broker_is_spread(cluster: Cluster) -> None:
     on_one = ",".join(["1"] * 30)
     cluster.kafka("topics", "--create", "--topic", "uneven", "--replica-assignment", on_one)

@@ -15,6 +15,7 @@ import pytest
 
 from strongbox.roles.redaction.files import Redactor
 from strongbox.roles.redaction.rules import MASK, load, marked
+from tests.examples import takes_long
 from tests.lab.conftest import Cluster
 from tests.speed import until
 
@@ -78,6 +79,7 @@ def test_what_a_broker_refuses_is_logged_without_its_secrets(cluster: Cluster) -
     assert_hidden(text)
 
 
+@takes_long
 def test_what_a_zookeeper_server_refuses_is_logged_without_its_secrets(cluster: Cluster) -> None:
     """It logs the kind of credentials that a client names and the server does not know."""
     # The shell takes a word that begins with - for an option.
@@ -97,6 +99,7 @@ def test_what_a_zookeeper_server_refuses_is_logged_without_its_secrets(cluster: 
     assert_hidden(written(cluster, cluster.zookeepers))
 
 
+@takes_long
 def test_known_leaks_do_not_reach_the_log(cluster: Cluster) -> None:
     """Code of Kafka that logs a password runs twice: with the broker's logging, and without it."""
     canary = f"CANARY-{uuid.uuid4().hex}"
@@ -146,6 +149,7 @@ def impatient(cluster: Cluster) -> Iterator[str]:
     cluster.site()
 
 
+@takes_long
 def test_a_broker_that_does_not_redact_does_not_run(cluster: Cluster, impatient: str) -> None:
     """One log's layout is exchanged by hand, then a part of the redactor is lost."""
     restart = "systemctl restart kafka 2>&1; systemctl is-active kafka; journalctl -u kafka -n 9"

@@ -231,6 +231,7 @@ def test_no_audit_record_has_a_secret_or_a_message(cluster: Cluster, tmp_path: P
             assert_none(text, found, f"a record of {host}")
 
 
+@takes_long
 def test_failing_and_dry_runs_show_none(cluster: Cluster) -> None:
     """A run that fails while it writes keys, and a dry one."""
     found = secrets(cluster)
@@ -270,6 +271,7 @@ def test_the_leak_search_finds_a_leak(cluster: Cluster, tmp_path: Path) -> None:
             assert_none(carried, {secret}, "base64")
 
 
+@takes_long
 def test_the_passphrase_is_in_nobodys_environment(cluster: Cluster) -> None:
     """Given by variable, it is gone from pyinfra's own environment once it was read."""
     passphrase = cluster.lab.passphrase.read_text().strip()

@@ -11,7 +11,7 @@ from pathlib import Path
 
 import pytest
 
-from tests.examples import takes_long
+from tests.examples import THOROUGH, takes_long
 from tests.lab.conftest import (
     SITE,
     WAYS,
@@ -89,7 +89,7 @@ def test_settings_change_and_no_message_is_lost(cluster: Cluster, tmp_path: Path
     ):
         running = pool.submit(cluster.site, *SETTINGS)
         until(lambda: restarted_since(cluster, before) or running.done(), "a restart", every_s=2)
-        for options in ((), ("--limit", "kafka2")):
+        for options in ((), ("--limit", "kafka2")) if THOROUGH else ((),):
             assert "another run is at work here" in said(cluster.pyinfra("-y", *options))
         done = changed(running.result())
     nothing_lost(report)
@@ -144,6 +144,7 @@ def test_a_run_that_is_ended_at_any_moment_is_finished_by_the_next(
     assert not [item for item in json.loads(dry.stdout)["plan"] if item["hosts_with_change"]]
 
 
+@takes_long
 def test_a_partition_that_cannot_spare_the_broker_forbids_its_restart(
     cluster: Cluster,
 ) -> None:

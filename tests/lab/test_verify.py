@@ -10,12 +10,12 @@ from concurrent.futures import ThreadPoolExecutor
 from contextlib import contextmanager
 from datetime import UTC, datetime
 from itertools import groupby
+from pathlib import Path
 from typing import Any
 
 import pytest
 
-from lab.state import PROJECT
-from tests.examples import THOROUGH
+from tests.examples import THOROUGH, takes_long
 from tests.lab.conftest import Cluster, Result
 from tests.lab.deviations import (
     IN_PROCESSES,
@@ -32,8 +32,18 @@ VERIFY = "deploys/verify.py"
 Findings = set[tuple[str, str]]
 
 
+def reports(cluster: Cluster) -> Path:
+    """A folder of the lab's own, as all labs' clusters have the same name."""
+    return cluster.lab.folder / "evidence/lab"
+
+
+def verifying(cluster: Cluster, *options: str) -> Result:
+    kept = f"evidence_dir={reports(cluster).parent}"
+    return cluster.pyinfra("--data", kept, *options, deploy=VERIFY)
+
+
 def verify(cluster: Cluster, *options: str) -> tuple[dict[str, Any], Result]:
-    result = cluster.pyinfra("--json", *options, deploy=VERIFY)
+    result = verifying(cluster, "--json", *options)
     assert result.stdout, result.stderr[-3000:]
     return json.loads(result.stdout), result
 
@@ -57,34 +67,32 @@ def on_hosts(cluster: Cluster, scripts: Iterable[tuple[str, str]]) -> None:
         list(pool.map(lambda item: cluster.ssh(item[0], f"set -e\n{item[1]}"), joined))
 
 
-def unit(cluster: Cluster, host: str) -> str:
-    return "kafka" if host in cluster.brokers else "zookeeper"
-
-
 def start(cluster: Cluster, deviations: Sequence[Deviation]) -> None:
     """Restarts the services of hosts that have such deviations, and puts their files back."""
     by_host = {
         host: [item for item in deviations if item.host == host and item.restarts]
-        for host in restarted(deviations)
+        for host in cluster.hosts
     }
-    # ZooKeeper first: without a quorum no broker starts.
-    for hosts in (cluster.zookeepers, cluster.brokers):
-        chosen = [host for host in hosts if host in by_host]
-        name = unit(cluster, hosts[0])
+    for name, chosen in restarted(cluster, deviations):
         on_hosts(cluster, ((host, started_so(name, by_host[host])) for host in chosen))
         serve(cluster, chosen)
         on_hosts(cluster, ((host, restored(name)) for host in chosen))
 
 
-def restarted(deviations: Sequence[Deviation]) -> list[str]:
-    return sorted({item.host for item in deviations if item.restarts})
+def restarted(cluster: Cluster, deviations: Sequence[Deviation]) -> list[tuple[str, list[str]]]:
+    """Each unit with its hosts. ZooKeeper comes first: without a quorum no broker starts."""
+    hosts = {item.host for item in deviations if item.restarts}
+    return [
+        (name, sorted(hosts.intersection(of)))
+        for name, of in (("zookeeper", cluster.zookeepers), ("kafka", cluster.brokers))
+    ]
 
 
 def serve(cluster: Cluster, hosts: Sequence[str]) -> None:
     """Waits until these hosts' services answer; all run the same."""
     if not hosts:
         return
-    if unit(cluster, hosts[0]) == "zookeeper":
+    if hosts[0] in cluster.zookeepers:
         port, key, question, answer = 2182, "zookeeper/tls/server.pem", "echo srvr", "^Mode"
     else:
         port, key, question, answer = 9093, "kafka/tls/internal.pem", "echo Q", "^SSL handshake"
@@ -105,9 +113,7 @@ def deviating(cluster: Cluster, deviations: Sequence[Deviation]) -> Iterator[Non
         yield
     finally:
         on_hosts(cluster, ((item.host, item.undo) for item in reversed(deviations)))
-        for hosts in (cluster.zookeepers, cluster.brokers):
-            chosen = [host for host in hosts if host in restarted(deviations)]
-            name = unit(cluster, hosts[0])
+        for name, chosen in restarted(cluster, deviations):
             on_hosts(cluster, ((host, f"systemctl restart {name}") for host in chosen))
             serve(cluster, chosen)
 
@@ -140,24 +146,13 @@ def singles(deviations: Sequence[Deviation]) -> list[Any]:
     return [pytest.param(deviations, id=f"{len(deviations)} at once")]
 
 
-def test_a_cluster_as_declared_has_no_finding(cluster: Cluster) -> None:
-    report, result = verify(cluster)
-    assert answers(report, "finding") == answers(report, "could not tell") == {}
-    assert result.returncode == 0
-    weaker = {choice.partition(" ")[0] for choice in report["weaker_by_setting"]}
-    assert weaker == {
-        "evidence_allow_crashes",
-        "hardening_kernel_unprotected",
-        "volumes_unencrypted",
-    }
-
-
-# The services' own, which goes on meanwhile, and so do systemd's timers.
+# The services' own, which goes on meanwhile, and so do systemd's timers. Of other files the kernel
+# notes the time of each change.
 _LIVE = "data|logs|metrics|audit|host-audit"
 _STATE = (
     "find /etc/strongbox /etc/systemd/system /usr/local /opt/strongbox /srv/strongbox "
     f"-regextype posix-extended -regex '.*/({_LIVE})' -prune -o -type f -printf "
-    "'%p %T@ %m %u %g ' -exec sha256sum {} \\;; "
+    "'%p %T@ %C@ %i %s %m %u %g\\n'; "
     "find /srv/strongbox -type d -printf '%p %T@ %m %u %g\\n' "
     f"| grep -vE '/({_LIVE})(/| )'; ls -A /root /tmp /var/tmp /run | grep -v ^systemd-private-"
 )
@@ -167,13 +162,13 @@ def state(cluster: Cluster) -> dict[str, str]:
     return cluster.everywhere(_STATE)
 
 
-def test_it_changes_nothing_and_shows_no_secret(cluster: Cluster) -> None:
-    """With all of pyinfra's verbosity, and with few commands for each host."""
+def test_a_cluster_as_declared_has_no_finding(cluster: Cluster) -> None:
+    """It changes nothing and shows no secret, with all of pyinfra's verbosity and few commands."""
     canaries = secrets(cluster)
     # kafka-cli unpacks libraries on the host, so it is asked before and after.
     acls = sorted(cluster.kafka("acls", "--list").split())
     before, pids = state(cluster), cluster.pids()
-    result = cluster.pyinfra("-vvv", "--debug", deploy=VERIFY)
+    result = verifying(cluster, "-vvv", "--debug")
     output = result.stdout + result.stderr
     assert result.returncode == 0, output[-3000:]
     after = state(cluster)
@@ -181,18 +176,27 @@ def test_it_changes_nothing_and_shows_no_secret(cluster: Cluster) -> None:
     assert (set().union(*changed.values()), cluster.pids()) == (set(), pids)
     assert sorted(cluster.kafka("acls", "--list").split()) == acls
     assert_none(output, canaries, "pyinfra's output")
-    report = PROJECT / "evidence/lab"
-    newest = max(report.iterdir())
+    newest = max(reports(cluster).iterdir())
     for file in newest.iterdir():
         assert_none(file.read_text(), canaries, str(file))
+    report = json.loads((newest / "report.json").read_text())
+    assert answers(report, "finding") == answers(report, "could not tell") == {}
+    weaker = {choice.partition(" ")[0] for choice in report["weaker_by_setting"]}
+    assert weaker == {
+        "evidence_allow_crashes",
+        "hardening_kernel_unprotected",
+        "volumes_unencrypted",
+    }
     for host in cluster.hosts:
         # One more tries sudo.
         assert 2 <= len(re.findall(rf"\[{host}\]\S* +>>> ", output)) <= 9
 
 
-def said_long_ago(host: str, claim: str, words: str) -> None:
+def said_long_ago(cluster: Cluster, host: str, claim: str, words: str) -> None:
     """Files a report of this moment that says so."""
-    folder = PROJECT / "evidence/lab"
+    folder = reports(cluster)
+    if not folder.exists():
+        verifying(cluster)
     newest = max(path for path in folder.iterdir() if path.is_dir())
     report = json.loads((newest / "report.json").read_text())
     answers = [{"host": host, "outcome": "holds", "evidence": [words]}]
@@ -205,9 +209,13 @@ def said_long_ago(host: str, claim: str, words: str) -> None:
     (later / "SHA256SUMS").write_text(f"{digest}  report.json\n")
 
 
-@pytest.mark.parametrize("deviations", singles(ON_DISK))
+# Each start of one of Kafka's tools takes seconds.
+_TRIED = [item for item in ON_DISK if THOROUGH or not item.undo.startswith("kafka-cli")]
+
+
+@pytest.mark.parametrize("deviations", singles(_TRIED))
 def test_deviations_of_a_running_cluster(cluster: Cluster, deviations: Sequence[Deviation]) -> None:
-    said_long_ago("kafka1", "host.updates", "missing since 2020-01-01: sample")
+    said_long_ago(cluster, "kafka1", "host.updates", "missing since 2020-01-01: sample")
     begin, end = WITHOUT_MIRRORS
     cluster.everywhere(begin)
     try:
@@ -216,6 +224,7 @@ def test_deviations_of_a_running_cluster(cluster: Cluster, deviations: Sequence[
         cluster.everywhere(end)
 
 
+@takes_long
 @pytest.mark.parametrize("deviations", singles(IN_PROCESSES))
 def test_deviations_that_only_the_processes_have(
     cluster: Cluster, deviations: Sequence[Deviation]

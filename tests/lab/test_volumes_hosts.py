@@ -18,11 +18,11 @@ import pytest
 from strongbox.roles.custody.protocol import KeyContext
 from strongbox.roles.custody.settings import CustodySettings
 from strongbox.roles.volumes import token
-from tests.examples import takes_long
+from tests.examples import THOROUGH, takes_long
 from tests.lab import held, outage, raw
 from tests.lab.clients import bundles, exchange
 from tests.lab.conftest import Cluster, changed, nothing_lost, serves
-from tests.lab.deviations import ON_OWN_KERNELS
+from tests.lab.deviations import on_own_kernels
 from tests.lab.prometheus import programs as programs
 from tests.lab.prometheus import watching
 from tests.lab.test_verify import answers, check, verify
@@ -32,6 +32,7 @@ pytestmark = pytest.mark.own_kernel
 
 UNLOCK = "deploys/unlock.py"
 ROTATE = "deploys/rotate_volume_keys.py"
+DATA = "/srv/strongbox-data*/kafka" if THOROUGH else "/srv/strongbox/kafka/data"
 RATE = 200  # messages a second: these hosts' JVMs run at a tenth of the machine's speed
 
 
@@ -47,8 +48,8 @@ def test_a_second_run_changes_nothing(encrypted: Cluster) -> None:
 
 
 def test_the_disks_show_nothing(encrypted: Cluster, tmp_path: Path) -> None:
-    """A message, a topic's name in ZooKeeper, a private key and a log line: on no disk, while the
-    same search finds each in the same files on a disk that is not encrypted.
+    """A message, a topic's name in the metadata, a private key and a log line: on no disk, while
+    the same search finds each in the same files on a disk that is not encrypted.
 
     A message that applications encrypt is not even in the files of the opened volumes."""
     message, sealed = (f"CANARY-{uuid.uuid4().hex}" for _ in range(2))
@@ -69,10 +70,12 @@ def test_the_disks_show_nothing(encrypted: Cluster, tmp_path: Path) -> None:
     plain = tmp_path / "plain"
     plain.mkdir()
     for host, pattern in (
-        ("kafka1", f"/srv/strongbox-data*/kafka/{topic}-0/*.log"),
+        ("kafka1", f"{DATA}/{topic}-0/*.log"),
         ("kafka1", "/srv/strongbox/kafka/tls/*.pem"),
         ("kafka1", "/srv/strongbox/kafka/logs/server.log"),
-        ("zk1", "/srv/strongbox/zookeeper/data/version-2/log.*"),
+        ("zk1", "/srv/strongbox/zookeeper/data/version-2/log.*")
+        if encrypted.zookeepers
+        else ("controller1", "/srv/strongbox/kafka-controller/data/__cluster_metadata-0/*.log"),
     ):
         # Records are cut off where the logs' preallocated zeros begin.
         packed = encrypted.ssh(host, "sh", stdin=f"cat {pattern} | gzip | base64 -w0")
@@ -89,7 +92,7 @@ def test_the_disks_show_nothing(encrypted: Cluster, tmp_path: Path) -> None:
     assert all(in_control.values()), f"the search itself does not work: {in_control}"
     disks = [Path(disk["image"]) for host in encrypted.info["hosts"] for disk in host["disks"]]
     roots = [encrypted.lab.host_folder(host) / "root.cow" for host in encrypted.hosts]
-    assert len(disks) >= 2 * len(encrypted.brokers) + len(encrypted.zookeepers)
+    assert len(disks) >= len(encrypted.hosts) + THOROUGH * len(encrypted.brokers)
     for image in [*disks, *roots]:
         assert raw.found(image, words) == dict.fromkeys(words, 0), image
 
@@ -217,7 +220,8 @@ def test_a_verification_has_no_finding(encrypted: Cluster) -> None:
 
 def test_verification_sees_kernels_and_volumes(encrypted: Cluster) -> None:
     """And that nobody has tried the volumes' keys."""
-    check(encrypted, ON_OWN_KERNELS, {"custody_try_days": 30}, everywhere="volumes.tried")
+    deviations = on_own_kernels(encrypted.hosts[0])
+    check(encrypted, deviations, {"custody_try_days": 30}, everywhere="volumes.tried")
 
 
 @takes_long

@@ -7,6 +7,7 @@ from pathlib import Path
 from tests.examples import takes_long
 from tests.lab.conftest import INVENTORY, PROJECT, SITE, WAYS, Cluster, said
 
+pytestmark = takes_long
 PID = "$(systemctl show -p MainPID --value zookeeper)"
 FILES = "cat /etc/strongbox/zookeeper/zoo.cfg /srv/strongbox/zookeeper/data/myid"
 
@@ -62,7 +63,6 @@ def test_an_id_that_was_changed_by_hand_is_given_back(cluster: Cluster) -> None:
     cluster.assert_in_step()
 
 
-@takes_long
 def test_a_server_that_runs_and_is_silent_is_waited_for(cluster: Cluster) -> None:
     cluster.ssh("zk2", f"kill -STOP {PID}")
     try:

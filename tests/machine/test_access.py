@@ -50,7 +50,7 @@ from hypothesis import given
 from hypothesis import strategies as st
 from pydantic import ValidationError
 
-from lab.dist.__main__ import KAFKA_3, KAFKA_4, unpack
+from lab.dist.__main__ import KAFKA_3, KAFKA_4
 from lab.load import prepare, read_properties
 from strongbox.roles.access.commands import command
 from strongbox.roles.access.plan import Topic, Wanted, denials
@@ -92,6 +92,7 @@ from strongbox.site.access import wanted
 from tests import signing_ca
 from tests.examples import THOROUGH, examples, takes_long
 from tests.machine.conftest import free_ports
+from tests.machine.software import compiled, jars
 from tests.signing_ca import DAY, Signer
 from tests.speed import HANGS_S, JAVA, until
 from tests.unit.test_access_settings import cluster
@@ -167,13 +168,13 @@ class Running:
     params=[KAFKA_3, pytest.param(KAFKA_4, marks=takes_long)],
     ids=lambda release: release.version,
 )
-def libs(request: pytest.FixtureRequest, tmp_path_factory: pytest.TempPathFactory) -> Path:
-    return unpack(tmp_path_factory.mktemp("kafka"), request.param)
+def libs(request: pytest.FixtureRequest) -> Path:
+    return jars(request.param)
 
 
 @dataclass(frozen=True)
 class Ours:
-    """What a host compiles for a broker of that release, in a folder of the test's own."""
+    """What a host compiles for a broker of that release."""
 
     release: releases.Release
     log: RedactedLog
@@ -182,14 +183,10 @@ class Ours:
 
 
 @pytest.fixture(scope="module")
-def ours(libs: Path, tmp_path_factory: pytest.TempPathFactory) -> Ours:
-    folder = str(tmp_path_factory.mktemp("opt"))
+def ours(libs: Path) -> Ours:
     release = releases.KAFKA_3 if any(libs.glob("zookeeper-*.jar")) else releases.KAFKA_4
     redactor = Redactor(load(), release.log4j)
-    subprocess.run(
-        ["sh", "-c", redactor.install_command("java", str(libs)).replace("/opt", folder)],
-        input=base64.b64encode(redactor.archive()), check=True,
-    )  # fmt: skip
+    folder = compiled(redactor, libs)
     log = redactor.log_of("kafka", RedactionSettings())
     unit = written(replace(host(), log=log, software=str(libs.parent)), "kafka.service").content
     found = re.search(r"-cp (\S+) \\\n +(.+) /", unit.decode())
@@ -492,6 +489,7 @@ def shown(port: int) -> x509.Certificate:
     return read_pem(ssl.get_server_certificate((NAME, port)).encode())[0]
 
 
+@takes_long
 def test_settings_that_are_only_tried_change_no_store(broker: Running, tmp_path: Path) -> None:
     """Kafka 3.9 tries them even for those who may not alter any."""
     assert not broker.uses_stores()
@@ -539,9 +537,11 @@ def _stranger() -> bytes:
 @pytest.mark.parametrize(
     ("damage", "why"),
     [
-        (lambda new, _: new[:-200], "No matching CERTIFICATE entries"),
+        pytest.param(
+            lambda new, _: new[:-200], "No matching CERTIFICATE entries", marks=takes_long
+        ),
         (lambda new, old: old[: old.find(_MARK)] + new[new.find(_MARK) :], "the key is not"),
-        (lambda _new, _old: _stranger(), "trust anchors"),
+        pytest.param(lambda _new, _old: _stranger(), "trust anchors", marks=takes_long),
     ],
     ids=["half", "another key", "not trusted"],
 )
@@ -666,6 +666,7 @@ def test_who_is_taken_off_the_list_is_cut_off_though_connected(
     assert let_in(broker, port, identity)
 
 
+@takes_long
 def test_a_company_replaces_its_authority_without_a_restart(
     broker: Running, tmp_path: Path
 ) -> None:
@@ -747,6 +748,7 @@ def who_is(ours: Ours, tmp_path_factory: pytest.TempPathFactory) -> Iterator[Any
         yield tell
 
 
+@takes_long
 @examples(100)
 @given(_PARTS, _PARTS)
 def test_a_subject_is_who_is_listed_with_the_same_and_nobody_else(
@@ -775,6 +777,7 @@ def test_a_subject_is_who_is_listed_with_the_same_and_nobody_else(
         assert (who_is(lines, name) == "billing") is (name == subject)
 
 
+@takes_long
 @pytest.mark.parametrize(
     ("config", "why"),
     [({}, ""), ({"log.roll.hours": "0"}, "Invalid value 0 for configuration log.roll.hours: ")],
@@ -951,6 +954,7 @@ def test_who_is_revoked_may_do_nothing_though_connected(broker: Running, tmp_pat
     assert not access(broker, "change", declared_access(delete_topics="seen"))["changes"]
 
 
+@takes_long
 def test_rights_are_those_that_kafkas_own_tool_gives(broker: Running, libs: Path) -> None:
     kafka_cli(
         broker, libs, "acls", "--add", "--allow-principal", "User:cli", "--producer", "--consumer",
@@ -1019,7 +1023,8 @@ def run(*words: str | Path, text: str = "") -> str:
     return said.stdout
 
 
-@pytest.mark.parametrize("way", [pytest.param("CLIENT", marks=takes_long), "PARTNERS", "STRICT"])
+@takes_long
+@pytest.mark.parametrize("way", ["CLIENT", "PARTNERS", "STRICT"])
 def test_every_client_gets_in_with_the_files_as_they_are(
     broker: Running, bundles: dict[str, Path], libs: Path, way: str
 ) -> None:
@@ -1158,6 +1163,7 @@ def test_rights_are_told_and_nothing_is_made(broker: Running, bundles: dict[str,
     assert "others" not in AdminClient(settings).list_topics(timeout=HANGS_S).topics
 
 
+@takes_long
 def test_a_run_that_was_killed_is_finished_by_the_next(broker: Running) -> None:
     count = 2000 if broker.node.quorum else 600  # controllers are quicker
     declared = declared_access(
@@ -1292,6 +1298,7 @@ class Listener {
 """
 
 
+@takes_long
 def test_new_stores_are_used_once_nothing_stands_in_the_way(ours: Ours, tmp_path: Path) -> None:
     """As a clock that is behind; and a password that was lost is no hindrance."""
     now, spec = datetime.datetime.now(datetime.UTC), leaf.broker_internal(CLUSTER, NAME)
@@ -1348,6 +1355,7 @@ class HalfOpen:
             return True
 
 
+@takes_long
 def test_the_cluster_s_authority_is_replaced_while_all_are_connected(broker: Running) -> None:
     folder, port = broker.log.parent, broker.node.settings.internal_port
     now = datetime.datetime.now(datetime.UTC)
@@ -1412,6 +1420,7 @@ def _records(folder: Path) -> list[dict[str, Any]]:
     return [json.loads(line) for line in search.lines(search.files(str(folder)))]
 
 
+@takes_long
 def test_records_follow_one_another_over_a_crash(ours: Ours, tmp_path: Path) -> None:
     folder = tmp_path / "kafka/audit"
     for number in range(2):
@@ -1427,6 +1436,7 @@ def test_records_follow_one_another_over_a_crash(ours: Ours, tmp_path: Path) -> 
     assert {path.stat().st_mode & 0o777 for path in folder.iterdir()} == {0o640}
 
 
+@takes_long
 def test_whoever_makes_names_up_fills_neither_lines_nor_the_disk(
     ours: Ours, tmp_path: Path
 ) -> None:
@@ -1445,6 +1455,7 @@ def test_whoever_makes_names_up_fills_neither_lines_nor_the_disk(
     assert [item["count"] for item in found if item["activity_id"] == 99] == [200]
 
 
+@takes_long
 def test_what_there_is_no_room_for_is_told_later(ours: Ours, tmp_path: Path) -> None:
     folder, most = tmp_path / "kafka/audit", 100_000
     folder.mkdir(parents=True)

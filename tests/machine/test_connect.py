@@ -8,9 +8,10 @@ from collections.abc import Iterator
 
 import pytest
 
-from lab.dist.__main__ import KAFKA_3, KAFKA_4, unpack
+from lab.dist.__main__ import KAFKA_3, KAFKA_4
 from tests.examples import takes_long
 from tests.machine.conftest import Broker
+from tests.machine.software import jars
 from tests.machine.workers import NUMBERS, Worker, working
 from tests.speed import until
 
@@ -20,7 +21,7 @@ from tests.speed import until
 def worker(
     request: pytest.FixtureRequest, broker: Broker, tmp_path_factory: pytest.TempPathFactory
 ) -> Iterator[Worker]:
-    libs = unpack(tmp_path_factory.mktemp("kafka"), request.param)
+    libs = jars(request.param)
     with working(libs, tmp_path_factory.mktemp("worker"), broker.address) as made:
         yield made
 

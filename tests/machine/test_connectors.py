@@ -26,6 +26,7 @@ from tests.machine.workers import HOST, Worker, working
 from tests.speed import HANGS_S, until
 from tests.unit.tls_support import canary
 
+pytestmark = takes_long
 PROGRAM = Path(rest.__file__).parent / "change.py"
 SOURCE = "org.apache.kafka.connect.file.FileStreamSourceConnector"
 SINK = "org.apache.kafka.connect.file.FileStreamSinkConnector"
@@ -168,7 +169,6 @@ def test_a_connector_refuses_its_settings_before_anything_changes(declared: Decl
     assert declared.run("look")[0] == {"connectors": []}
 
 
-@takes_long
 def test_mirrormaker_runs_as_connectors(
     declared: Declared, broker: Broker, libs: Path, tmp_path: Path
 ) -> None:

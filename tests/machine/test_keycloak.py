@@ -6,9 +6,10 @@ from collections.abc import Iterator
 
 import pytest
 
-from lab.dist.__main__ import KAFKA_4, unpack
+from lab.dist.__main__ import KAFKA_4
 from tests.examples import takes_long
 from tests.machine.keycloak import Keycloak
+from tests.machine.software import jars
 from tests.machine.test_access import Ours, ours
 from tests.machine.test_tokens import (
     Running,
@@ -27,8 +28,8 @@ pytestmark = takes_long
 
 
 @pytest.fixture(scope="module")
-def libs(tmp_path_factory: pytest.TempPathFactory):
-    return unpack(tmp_path_factory.mktemp("kafka"), KAFKA_4)
+def libs():
+    return jars(KAFKA_4)
 
 
 @pytest.fixture(scope="module")

@@ -12,9 +12,11 @@ import pytest
 from confluent_kafka import Consumer, Producer, TopicPartition
 from confluent_kafka.admin import AdminClient, NewTopic
 
+from tests.examples import takes_long
 from tests.machine.conftest import running
 from tests.speed import HANGS_S, nobody
 
+pytestmark = takes_long
 NOTES, SYNCS = "mm2-offsets.east.internal", "mm2-offset-syncs.west.internal"
 OWN_TIME = {"message.timestamp.type": "LogAppendTime"}
 START = int(time.time()) - 3600  # brokers delete what is older than a week

@@ -16,6 +16,7 @@ from strongbox.roles.common.redacted_log import RedactedLog
 from strongbox.roles.redaction.files import Redactor
 from strongbox.roles.redaction.rules import MASK, load
 from strongbox.roles.redaction.settings import RedactionSettings
+from tests.examples import takes_long
 from tests.speed import JAVA
 
 PROGRAM = Path(__file__).parents[1] / "data/LogEvents.java"
@@ -87,7 +88,10 @@ class Process:
 
 @pytest.fixture(
     scope="module",
-    params=[(KAFKA_3, Redactor(load()), _exchanged), (KAFKA_4, Redactor(load(), 2), _exchanged2)],
+    params=[
+        (KAFKA_3, Redactor(load()), _exchanged),
+        pytest.param((KAFKA_4, Redactor(load(), 2), _exchanged2), marks=takes_long),
+    ],
     ids=["3.9", "4.x"],
 )
 def installed(request: pytest.FixtureRequest, tmp_path_factory: pytest.TempPathFactory) -> Process:
@@ -126,6 +130,7 @@ def test_everything_is_redacted_whatever_a_level_was_raised_to(process: Process)
     assert process.recorded == ["appender-file", "appender-authorizer", "redaction"]
 
 
+@takes_long
 def test_as_much_is_kept_as_declared(process: Process) -> None:
     assert process.run(process.config, more=5).returncode == 0
     kept = {path.name: path.read_text().count("a MiB") for path in process.folder.glob("server*")}

@@ -10,12 +10,14 @@ from pathlib import Path
 
 import pytest
 
-from lab.dist.__main__ import KAFKA_3, KAFKA_4, build, unpack
+from lab.dist.__main__ import KAFKA_3, KAFKA_4, build
 from strongbox.roles.access.settings import _CONFIG_REFUSED as REFUSED_OF_TOPICS
 from strongbox.roles.common.archive import resolve
 from strongbox.roles.common.kafka_configs import definitions, problem
 from strongbox.roles.kafka.releases import Release, release_of
 from strongbox.roles.kafka.settings import _CONFIG_REFUSED
+from tests.examples import takes_long
+from tests.machine.software import jars
 from tests.speed import JAVA
 from tests.unit.test_messages_evidence import newest
 
@@ -46,17 +48,17 @@ class Software:
 
 
 @pytest.fixture(scope="module", params=[KAFKA_3, KAFKA_4], ids=lambda release: release.version)
-def software(request: pytest.FixtureRequest, tmp_path_factory: pytest.TempPathFactory) -> Software:
+def software(request: pytest.FixtureRequest) -> Software:
     archive = build(release=request.param)
-    libs = unpack(tmp_path_factory.mktemp("kafka"), request.param)
+    libs = jars(request.param)
     return Software(release_of(resolve(str(archive), None)), request.param.version, libs)
 
 
 def test_an_archive_is_taken_for_what_it_is(software: Software) -> None:
     assert software.version.startswith(f"{software.release.name}.")
-    jars = {path.name.partition("-")[0] for path in software.libs.iterdir()}
-    assert software.release.zookeeper is ("zookeeper" in jars)
-    assert software.release.log4j == (1 if "reload4j" in jars else 2)
+    names = {path.name.partition("-")[0] for path in software.libs.iterdir()}
+    assert software.release.zookeeper is ("zookeeper" in names)
+    assert software.release.log4j == (1 if "reload4j" in names else 2)
 
 
 def test_every_tool_is_there(software: Software) -> None:
@@ -65,6 +67,7 @@ def test_every_tool_is_there(software: Software) -> None:
     assert wanted <= classes
 
 
+@takes_long
 def test_a_topic_without_messages_is_printed_as_nothing(software: Software, tmp_path: Path) -> None:
     """Whatever a tool says of its options would be taken for a message in the clear."""
     (tool,) = (tool for tool in software.release.tools if tool.name == "console-consumer")
@@ -80,6 +83,7 @@ esac
     assert "Processed a total of 0 messages" in (tmp_path / "said").read_text()
 
 
+@takes_long
 @pytest.mark.parametrize("of", REFUSED)
 def test_the_definitions_are_those_of_the_release(software: Software, of: str) -> None:
     released = {line.split()[0]: line.split()[1:] for line in software.settings(of, "all")}
@@ -93,6 +97,7 @@ def test_the_definitions_are_those_of_the_release(software: Software, of: str) -
     assert [name for name in others if not re.fullmatch(refused, name)] == []
 
 
+@takes_long
 @pytest.mark.parametrize("of", REFUSED)
 def test_every_value_is_judged_as_kafka_does(software: Software, of: str) -> None:
     known = {

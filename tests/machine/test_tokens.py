@@ -20,7 +20,7 @@ import pytest
 from confluent_kafka.admin import AdminClient
 from cryptography.hazmat.primitives.asymmetric import rsa
 
-from lab.dist.__main__ import KAFKA_3, KAFKA_4, unpack
+from lab.dist.__main__ import KAFKA_3, KAFKA_4
 from lab.load import read_properties
 from lab.state import PROJECT
 from strongbox.roles.common import frames
@@ -36,6 +36,7 @@ from strongbox.site import bearer
 from tests.examples import takes_long
 from tests.machine.conftest import free_ports
 from tests.machine.keycloak import Keycloak
+from tests.machine.software import jars
 from tests.machine.test_access import NAME, Java, Ours, ours, stored
 from tests.provider import Provider
 from tests.speed import HANGS_S, JAVA, until
@@ -110,8 +111,8 @@ class Running:
     params=[pytest.param(KAFKA_3, marks=takes_long), KAFKA_4],
     ids=lambda release: release.version,
 )
-def libs(request: pytest.FixtureRequest, tmp_path_factory: pytest.TempPathFactory) -> Path:
-    return unpack(tmp_path_factory.mktemp("kafka"), request.param)
+def libs(request: pytest.FixtureRequest) -> Path:
+    return jars(request.param)
 
 
 @pytest.fixture(scope="module")

@@ -199,8 +199,10 @@ CONTENT: dict[str, tuple[Callable[[Disk], object], Reason]] = {
     ),
 }
 
+_ONE_OF_EACH = {reason: content for content, (_, reason) in CONTENT.items()}.values()
 
-@pytest.mark.parametrize("content", CONTENT)
+
+@pytest.mark.parametrize("content", CONTENT if THOROUGH else _ONE_OF_EACH)
 def test_a_disk_with_content_stays_byte_for_byte(content: str, disk: MakeDisk) -> None:
     fill, reason = CONTENT[content]
     made = disk(400 if content == "xfs" else SIZE)

@@ -19,12 +19,13 @@ from strongbox.roles.volumes.files import VolumesHost
 from strongbox.roles.volumes.keys.life import look
 from strongbox.roles.volumes.keys.plan import Purpose
 from strongbox.roles.volumes.keys.rehearse import untried
+from tests.examples import takes_long
 from tests.fake.conftest import forked_run, ready
 from tests.machine.disks import MakeDisk
 from tests.machine.local_keys import LocalVolume, formatted, local, opens
 
 __all__ = ["ready"]
-pytestmark = pytest.mark.skipif(os.geteuid() != 0, reason="loop devices need root")
+pytestmark = [takes_long, pytest.mark.skipif(os.geteuid() != 0, reason="loop devices need root")]
 VOLUME = "zk1/main"
 
 _COMPLETE = """\

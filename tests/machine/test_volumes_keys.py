@@ -107,6 +107,7 @@ def assert_complete(volume: LocalVolume, others: int = 0) -> None:
     assert run(volume) == []
 
 
+@takes_long
 def test_in_fips_mode_the_recovery_key_does_without_argon2(
     complete: LocalVolume, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
@@ -140,7 +141,7 @@ esac
 """
 
 
-@pytest.mark.parametrize("version", ["2.4", "of this machine"])
+@pytest.mark.parametrize("version", [pytest.param("2.4", marks=takes_long), "of this machine"])
 def test_rotation_of_both_keys(
     complete: LocalVolume, version: str, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
@@ -175,6 +176,7 @@ def _killed_before(chance: int, only: frozenset[str] = frozenset()) -> Callable[
     return runner
 
 
+@takes_long
 def test_rotation_killed_before_each_command_is_finished_by_the_next_run(
     complete: LocalVolume,
 ) -> None:
@@ -193,6 +195,7 @@ def test_rotation_killed_before_each_command_is_finished_by_the_next_run(
     assert_complete(complete)
 
 
+@takes_long
 def test_unknown_keyslot_is_left_alone_until_it_is_named(complete: LocalVolume) -> None:
     mine = b"k" * 32
     key = complete.key(Purpose.VOLUME)
@@ -235,6 +238,7 @@ def test_script_for_another_header_changes_nothing(complete: LocalVolume) -> Non
     assert metadata(complete.device) == before
 
 
+@takes_long
 def test_damaged_token_is_replaced(complete: LocalVolume) -> None:
     tokens = metadata(complete.device)["tokens"]
     number = next(item for item, data in tokens.items() if data["type"] == "strongbox")
@@ -250,7 +254,7 @@ def test_damaged_token_is_replaced(complete: LocalVolume) -> None:
 @pytest.mark.parametrize(
     ("at", "size", "action"),
     [
-        (0, 4096, Remedy.REPAIR),
+        pytest.param(0, 4096, Remedy.REPAIR, marks=takes_long),
         pytest.param(4096, 12288, Remedy.REPAIR, marks=takes_long),
         pytest.param(16384, 16384, Remedy.REPAIR, marks=takes_long),
         pytest.param(0, 32768, Remedy.RESTORE, marks=takes_long),
@@ -295,6 +299,7 @@ def test_intact_header_is_not_restored(complete: LocalVolume) -> None:
     assert look(local, complete.keys) == before
 
 
+@takes_long
 def test_older_backup_is_not_put_over_a_whole_header(complete: LocalVolume, tmp_path: Path) -> None:
     shutil.copytree(tmp_path / "records", tmp_path / "older")
     run(complete, frozenset({Purpose.VOLUME}))
@@ -419,6 +424,7 @@ def test_volume_is_erased_whatever_is_left_of_its_header(complete: LocalVolume) 
     assert erase.done(complete.keys, look(local, complete.keys), complete.records)
 
 
+@takes_long
 def test_reencryption_gives_a_new_volume_key_and_keeps_both_keys(
     complete: LocalVolume, custody: AgeCustody
 ) -> None:
@@ -435,6 +441,7 @@ def test_reencryption_gives_a_new_volume_key_and_keeps_both_keys(
     assert_complete(complete)
 
 
+@takes_long
 def test_reencryption_that_was_killed_is_gone_on_with(
     complete: LocalVolume, custody: AgeCustody
 ) -> None:
@@ -451,6 +458,7 @@ def test_reencryption_that_was_killed_is_gone_on_with(
     assert_complete(complete)
 
 
+@takes_long
 def test_reencryption_that_ended_without_its_run_is_not_begun_again(complete: LocalVolume) -> None:
     lost = _killed_before(0, frozenset({"keys-token"}))
     with pytest.raises(Killed):
@@ -485,6 +493,7 @@ def test_device_that_vanished_is_refused(complete: LocalVolume, custody: AgeCust
         run(gone)
 
 
+@takes_long
 def test_no_key_reaches_an_argument(complete: LocalVolume) -> None:
     seen: list[Script] = []
 

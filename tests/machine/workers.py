@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import base64
 import datetime
 import http.client
 import json
@@ -24,6 +23,7 @@ from strongbox.roles.redaction.settings import RedactionSettings
 from strongbox.roles.tls import leaf, stores
 from strongbox.roles.tls.leaf import LeafSpec
 from tests.machine.conftest import free_ports
+from tests.machine.software import compiled
 from tests.speed import JAVA, until
 from tests.unit.tls_support import CLUSTER, YEAR, make_cluster
 
@@ -143,17 +143,13 @@ def sources(libs: Path, folder: Path) -> None:
 def ours(libs: Path, folder: Path) -> list[str]:
     """Java's options with what a worker's host compiles; it logs to ``folder/log``."""
     redactor = Redactor(load(), 1 if [*libs.glob("reload4j-*")] else 2, worker=True)
-    subprocess.run(
-        ["sh", "-c", redactor.install_command("java", str(libs)).replace("/opt/", f"{folder}/")],
-        input=base64.b64encode(redactor.archive()), check=True,
-    )  # fmt: skip
     log, config = redactor.log_of("kafka-connect", RedactionSettings()), folder / "log4j.properties"
     lines = f"{log.logger('', 'INFO', 'file')}\n{log.appender('file', str(folder / 'log'))}\n"
     config.write_text(lines.replace("/run/strongbox-kafka-connect", str(folder)))
     (folder / "started-with").touch()
     sources(libs, folder / "plugins/numbers")
     # Classes of ours that brokers have in place of Kafka's would come first.
-    classpath = f"{libs}/*:{redactor.directory.replace('/opt/', f'{folder}/')}"
+    classpath = f"{libs}/*:{redactor.directory.replace('/opt', compiled(redactor, libs))}"
     return [*log.option(str(config)).split(), "-cp", classpath]
 
 
