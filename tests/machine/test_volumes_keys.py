@@ -23,7 +23,7 @@ from strongbox.roles.volumes.keys.plan import Purpose
 from strongbox.roles.volumes.keys.reencrypt import FINISH, Reencryption
 from strongbox.roles.volumes.keys.restore import Remedy
 from strongbox.roles.volumes.scripts import BUSY, Result, Script, ScriptError
-from tests.examples import THOROUGH, takes_long
+from tests.examples import takes_long
 from tests.machine.disks import MIB, MakeDisk, attach, detach
 from tests.machine.local_keys import LocalVolume, cryptsetup, formatted, local, metadata, opens
 
@@ -180,7 +180,7 @@ def _killed_before(chance: int, only: frozenset[str] = frozenset()) -> Callable[
 def test_rotation_killed_before_each_command_is_finished_by_the_next_run(
     complete: LocalVolume,
 ) -> None:
-    for chance in range(0, 40, 1 if THOROUGH else 4):
+    for chance in range(40):
         old = complete.key(Purpose.VOLUME)
         try:
             run(complete, frozenset({Purpose.VOLUME}), _killed_before(chance))
@@ -445,7 +445,7 @@ def test_reencryption_gives_a_new_volume_key_and_keeps_both_keys(
 def test_reencryption_that_was_killed_is_gone_on_with(
     complete: LocalVolume, custody: AgeCustody
 ) -> None:
-    for chance in range(0, 12, 1 if THOROUGH else 3):
+    for chance in range(12):
         runner = _killed_before(chance, frozenset({"keys-reencrypt", "keys-header"}))
         again = Reencryption(complete.life(runner), offline=True)
         try:
