@@ -44,6 +44,7 @@ def company(**changes):
         ({"applications": {"billing": "O = Example Bank, CN = billing"}}, "openssl x509 -noout"),
         ({"applications": {"billing": "CN=billing+mail=a@b.test"}}, "has mail, which is not supp"),
         ({"applications": {"billing": "CN=billing,1.2.3=#0C0178"}}, "has 1.2.3, which is not supp"),
+        ({"applications": {"billing": r"CN=billing\\,1.2.3=x"}}, "has 1.2.3, which is not supp"),
         ({"applications": {"billing": "CN=billing\nCOMPANY orders CN=x"}}, "that cannot be seen"),
         ({"applications": {"billing": f"CN={'x' * 65}"}}, "but it was 65: have another"),
     ],

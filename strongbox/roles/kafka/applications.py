@@ -46,7 +46,8 @@ ATTRIBUTES = {
 _READ = {name: number for number, name in ATTRIBUTES.items()} | {"street": NameOID.STREET_ADDRESS}
 _ESCAPED = re.compile(r'[,=+<>#;"\\]|^ +| +$')
 _KNOWN = {"CN", "OU", "O", "L", "ST", "C", "STREET", "DC", "UID", *_READ}
-_NAMED = re.compile(r"(?:^|(?<!\\)[,+])([A-Za-z][A-Za-z0-9-]*|[0-9.]+)=")
+# An attribute's name; or what is escaped, which separates nothing, and may be a backslash itself.
+_NAMED = re.compile(r"(?:^|[,+])([A-Za-z][A-Za-z0-9-]*|[0-9.]+)=|\\.")
 
 
 def _subjects(values: tuple[str, ...]) -> tuple[str, ...]:
@@ -56,7 +57,7 @@ def _subjects(values: tuple[str, ...]) -> tuple[str, ...]:
 def _subject(text: str) -> str:
     """As Java writes it, which escapes more than others do."""
     shown, text = text[:80], text.removeprefix("subject=")
-    if strange := [name for name in _NAMED.findall(text) if name not in _KNOWN]:
+    if strange := [name for name in _NAMED.findall(text) if name and name not in _KNOWN]:
         raise ValueError(
             f"{shown!r} has {strange[0]}, which is not supported: have a certificate without it "
             "signed"
