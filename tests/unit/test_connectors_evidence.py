@@ -46,7 +46,8 @@ WANTED = Wanted({"shop-db": CONFIG | {"password": f"${{dir:{PLACE}/0:password}}"
     [
         ({"shop-db": (CONFIG, "RUNNING")}, []),
         ({}, ["+ connector shop-db: a.Source"]),
-        ({"shop-db": (CONFIG, "FAILED")}, ["restart shop-db: it failed: B: no"]),
+        # Its trace may quote a message.
+        ({"shop-db": (CONFIG, "FAILED")}, ["shop-db: it failed: `strongbox connectors` says why"]),
         ({"shop-db": (CONFIG, "PAUSED")}, ["shop-db: is paused or stopped"]),
         ({"shop-db": (CONFIG, "UNASSIGNED")}, ["shop-db: not all of it runs"]),
         ({"shop-db": (CONFIG | {"a": "b"}, "RUNNING")}, ["- shop-db: a=b"]),

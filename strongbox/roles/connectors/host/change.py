@@ -181,7 +181,10 @@ def unfinished(
 
 
 def deviations(rest: Rest, wanted: Wanted) -> list[str]:
-    """What is not as declared, a line each; the numbers of secrets do not count."""
+    """What is not as declared, a line each; the numbers of secrets do not count.
+
+    It stands in reports, so it never says why something failed: that may quote a message.
+    """
     found = {
         name: Seen(without_numbers(item.config), item.parts)
         for name, item in seen(rest("GET", _ALL)).items()
@@ -190,9 +193,12 @@ def deviations(rest: Rest, wanted: Wanted) -> list[str]:
     strict = Wanted(configs, complete=True)
     steps = plan(found, strict)
     late = unfinished(rest, steps, found, strict)
+    failed = [step for step in steps if step.does == "restart"]
     return [
         *(f"{line}: nobody declared it" if line.startswith("- connector") else line
-          for line in told(steps, found, strict)),
+          for line in told((step for step in steps if step not in failed), found, strict)),
+        *(f"{name}: {part} failed: `strongbox connectors` says why"
+          for _, name in failed for part in found[name].failed),
         *(f"{name}: not all of it runs" for name in late),
         *(f"{name}: is paused or stopped" for name in configs if _rests(found.get(name))),
     ]  # fmt: skip
