@@ -33,7 +33,8 @@ def growing(ready: object) -> Iterator[Cluster]:
     options = ("--driver", "nspawn", "--controllers", "1", "--brokers", "3")
     for made in provisioned(lab_beside("o"), ready, *options):
         made.kafka("topics", "--create", "--topic", BULK, "--partitions", "12")
-        # A run begins what is copied in a minute, so one that is killed leaves some for the next.
+        # Minutes of copying at SLOWLY. A run begins only what is copied in one, so a run that is
+        # killed leaves partitions for the next.
         made.kafka(
             "producer-perf-test", "--topic", BULK, "--num-records", "300000", "--record-size",
             "1000", "--throughput", "-1", "--command-config", "/etc/strongbox/kafka/cli.properties",

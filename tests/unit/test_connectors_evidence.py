@@ -46,8 +46,10 @@ WANTED = Wanted({"shop-db": CONFIG | {"password": f"${{dir:{PLACE}/0:password}}"
     [
         ({"shop-db": (CONFIG, "RUNNING")}, []),
         ({}, ["+ connector shop-db: a.Source"]),
-        # Its trace may quote a message.
-        ({"shop-db": (CONFIG, "FAILED")}, ["shop-db: it failed: `strongbox connectors` says why"]),
+        (
+            {"shop-db": (CONFIG, "FAILED")},  # its trace may quote a message
+            ["shop-db: it failed: `strongbox connectors -i INVENTORY` says why"],
+        ),
         ({"shop-db": (CONFIG, "PAUSED")}, ["shop-db: is paused or stopped"]),
         ({"shop-db": (CONFIG, "UNASSIGNED")}, ["shop-db: not all of it runs"]),
         ({"shop-db": (CONFIG | {"a": "b"}, "RUNNING")}, ["- shop-db: a=b"]),

@@ -197,7 +197,7 @@ def deviations(rest: Rest, wanted: Wanted) -> list[str]:
     return [
         *(f"{line}: nobody declared it" if line.startswith("- connector") else line
           for line in told((step for step in steps if step not in failed), found, strict)),
-        *(f"{name}: {part} failed: `strongbox connectors` says why"
+        *(f"{name}: {part} failed: `strongbox connectors -i INVENTORY` says why"
           for _, name in failed for part in found[name].failed),
         *(f"{name}: not all of it runs" for name in late),
         *(f"{name}: is paused or stopped" for name in configs if _rests(found.get(name))),
