@@ -21,7 +21,7 @@ help:
 	@echo 'make lab-down  removes them without a trace'
 	@echo 'make test      every test that CI runs, on hosts of its own'
 	@echo 'make test-long the same, with all that is left out there for its time: hours.'
-	@echo '               Each part is under one: PART=$(subst $() ,|,$(strip $(PART)))'
+	@echo '               A part takes up to about one: PART=$(subst $() ,|,$(strip $(PART)))'
 	@echo 'make bench     compares a run that changes nothing with an Ansible playbook'
 	@echo 'make vagrant   a cluster on virtual machines with LUKS, through a reboot: docs/vagrant.md'
 	@echo 'make check     lint, types, unit and fake-host tests'
