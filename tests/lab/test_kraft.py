@@ -23,6 +23,7 @@ import runpy
 _lab = runpy.run_path({str(PROJECT / INVENTORY)!r})
 controllers, brokers = _lab["controllers"][:3], _lab["brokers"]
 """
+AGAIN = "NotLeaderOrFollowerException"
 EMPTY = f"systemctl stop kafka-controller; rm -rf {DATA}/* {DATA}/.lock"
 
 
@@ -100,7 +101,10 @@ def test_controllers_come_and_go(kraft: Cluster, tmp_path: Path) -> None:
         stop, take = re.findall(r"sudo ((?:systemctl|kafka-cli) [\w -]*)", message)
         assert str(number) in take and "Nothing was changed" in message
         kraft.ssh(f"controller{number - 1000}", stop)
-        kraft.ssh("kafka1", take)
+        assert AGAIN in message
+        until(lambda take=take: AGAIN not in kraft.ssh("kafka1", f"{take} 2>&1", check=False),
+              "a controller that leads")  # fmt: skip
+        assert number not in followers(kraft)
     assert kraft.everywhere(configured) == before
     kraft.hang_up("controller4", "controller5")
     kraft.tool("up", "--controllers", "3")

@@ -131,7 +131,8 @@ def removed(known: SeenQuorum, declared: Collection[int], forgets: bool = True) 
     directory = urlsafe_b64encode(bytes.fromhex(strangers[0].directory)).decode().rstrip("=")
     return (
         f"put {names} back into the inventory, or, to go without, stop {strangers[0].id} for good "
-        "(sudo systemctl disable --now kafka-controller) and take its vote on a broker: "
+        "(sudo systemctl disable --now kafka-controller) and take its vote on a broker, "
+        "again if Kafka has no new leader yet (NotLeaderOrFollowerException): "
         "sudo kafka-cli metadata-quorum remove-controller "
         f"--controller-id {strangers[0].id} --controller-directory-id {directory}"
     )
