@@ -57,6 +57,9 @@ def test_every_claim_is_checked_and_holds(kraft: Cluster) -> None:
 def test_prometheus_hears_of_all(kraft: Cluster, programs: Path) -> None:
     with watching(kraft, programs) as prometheus:
         prometheus.tells_all()
+    # Or an authority that is replaced would be kept for it.
+    forgotten = kraft.python("-m", "strongbox", "metrics", "-i", INVENTORY, "--forget")
+    assert forgotten.returncode == 0, forgotten.stderr
 
 
 def test_settings_change_and_no_message_is_lost(kraft: Cluster, tmp_path: Path) -> None:
