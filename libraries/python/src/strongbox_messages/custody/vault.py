@@ -135,7 +135,8 @@ class Vault:
         try:
             data = answer["data"]
             # For a moment an expired one has no more than what it was given.
-            return monotonic() + data["ttl"] if data.get("creation_ttl") else inf
+            # Vault tells whole seconds, which can be more than the token has left.
+            return monotonic() + data["ttl"] - 1 if data.get("creation_ttl") else inf
         except (AttributeError, KeyError, TypeError):
             return None
 

@@ -120,7 +120,8 @@ final class VaultServer {
             if (isAlive || !token.equals(known.text)) {
                 Matcher left = SECONDS.matcher(answer.body());
                 boolean ends = isAlive && EXPIRES.matcher(answer.body()).find() && left.find();
-                long seconds = ends ? Long.parseLong(left.group(1)) : 0;
+                // Vault tells whole seconds, which can be more than the token has left.
+                long seconds = ends ? Long.parseLong(left.group(1)) - 1 : 0;
                 known = new Token(token, ends ? now + TimeUnit.SECONDS.toNanos(seconds) : null);
             }
             return isAlive;
