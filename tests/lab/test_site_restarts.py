@@ -26,6 +26,18 @@ from tests.speed import until
 
 # Both restart every server: a JVM's heap is part of its unit.
 SETTINGS = ["--data", "zookeeper_heap=130m", "--data", "kafka_heap=390m"]
+# A start that has recorded its configuration, and goes on once a run has written another.
+HELD_START = """\
+folder=/run/systemd/system/kafka.service.d; mkdir -p $folder
+cat >$folder/held.conf <<EOF
+[Service]
+TimeoutStartSec=900
+ExecStartPre=+/bin/sh -c 'rm -r $folder; \\
+  while grep -qw 22 /etc/strongbox/kafka/server.properties; do sleep 0.2; done'
+EOF
+systemctl daemon-reload; systemctl restart --no-block kafka
+while [ -d $folder ]; do sleep 0.2; done
+"""
 
 
 @pytest.fixture(scope="module", autouse=True)
@@ -167,7 +179,8 @@ def test_a_partition_that_cannot_spare_the_broker_forbids_its_restart(
 
 
 @takes_long
-def test_a_broker_that_does_not_come_back_stops_the_roll(cluster: Cluster) -> None:
+@pytest.mark.parametrize("held", [False, True], ids=["at any moment", "within a start"])
+def test_a_broker_that_does_not_come_back_stops_the_roll(cluster: Cluster, held: bool) -> None:
     """The first broker cannot open its new port; the others are not touched, and the cluster
     serves; the right setting repairs it."""
     assert cluster.pyinfra("-y").returncode == 0
@@ -178,7 +191,9 @@ def test_a_broker_that_does_not_come_back_stops_the_roll(cluster: Cluster) -> No
     assert failed.returncode == 1
     assert "did not come back" in said(failed)
     after = cluster.pids()
-    assert len([host for host in cluster.hosts if before[host] != after[host]]) == 1
+    (crashing,) = [host for host in cluster.hosts if before[host] != after[host]]
     serves(cluster)
+    if held:
+        cluster.ssh(crashing, HELD_START)
     assert cluster.pyinfra("-y").returncode == 0
     cluster.assert_in_step()

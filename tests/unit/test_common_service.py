@@ -131,6 +131,12 @@ def tool(folder, monkeypatch, does):
     monkeypatch.setenv("PATH", f"{folder}:{os.environ['PATH']}")
 
 
+@pytest.mark.parametrize("state", ["activating", "deactivating", "active", "inactive", "failed"])
+def test_a_service_is_under_way_while_systemd_starts_or_stops_it(tmp_path, monkeypatch, state):
+    tool(tmp_path, monkeypatch, f"echo ActiveState={state}; echo UnitFileState=enabled")
+    assert service("kafka", [], [])["under_way"] == state.endswith("ing")
+
+
 def test_what_is_told_of_a_service(tmp_path, monkeypatch):
     tool(tmp_path, monkeypatch, "echo ActiveState=reloading; echo UnitFileState=enabled")
     stores = [str(tmp_path / name) for name in ("a.pem", "it's b.pem")]

@@ -388,6 +388,23 @@ def test_the_controller_is_last(
     assert sorted(turns) == NAMES and turns[-1] == NAMES[0]
 
 
+@pytest.mark.parametrize("under_way", [True, False])
+def test_a_broker_that_systemd_is_starting_has_a_turn(
+    nodes: dict[str, BrokerHost], monkeypatch: pytest.MonkeyPatch, under_way: bool
+) -> None:
+    """Its start may have recorded the configuration that this run replaces."""
+    turns: list[list[str]] = []
+    monkeypatch.setattr(lifecycle, "restart", lambda of, **_: turns.append(of))
+    monkeypatch.setattr(lifecycle, "barrier", lambda **_: None)
+    monkeypatch.setattr(lifecycle, "take_over_stores", lambda **_: None)
+    monkeypatch.setitem(state.__dict__, "_strongbox_shared", {})
+    seen = {name: observed(node) for name, node in nodes.items()}
+    seen[NAMES[0]] = observed(nodes[NAMES[0]], running=False, under_way=under_way)
+    with Run(answers(seen), executing=False) as run, run.on(NAMES[0]):
+        KAFKA.roll(nodes, lambda _: False)
+    assert turns == ([[NAMES[0]]] if under_way else [])
+
+
 def test_who_is_next_is_one_of_those_that_are_asked_about(
     nodes: dict[str, BrokerHost], monkeypatch: pytest.MonkeyPatch
 ) -> None:

@@ -231,13 +231,18 @@ class Lifecycle(Generic[Node, Seen]):
     ) -> None:
         """Each that is outdated restarts, one at a time, the leader last.
 
+        One that systemd is starting has a turn too: it may come up with the former settings.
+
         :param stores_due: whether this run writes new stores on the host of that name.
         :param differs: what the ports of a host show that is not on disk, after some patience;
             asked of a service that does not say itself which stores it uses.
         """
         seen = self.look(hosts)
-        here = filter(in_run, hosts)
-        outdated = [name for name in here if self.outdated(seen[name], hosts[name])]
+        outdated = [
+            name
+            for name in filter(in_run, hosts)
+            if self.outdated(seen[name], hosts[name]) or seen[name].under_way
+        ]
         for turn in turn_by_turn(range(len(outdated)), lambda _: f"{self.title} serves"):
             if host.name in outdated:
                 restart(
@@ -364,7 +369,7 @@ def restart(
 
     Refuses, before anything is stopped, when the others cannot spare it.
 
-    + of: those that are outdated; only one of them has its turn
+    + of: those that are outdated, or may become so; only one of them has its turn
     + turn: how many of them had theirs before
     """
     if of and service.next(hosts, of, turn) != host.name:

@@ -19,6 +19,7 @@ RENEWED = "renewed"
 """The same as a process says it that reads them again by itself."""
 
 _RUNS = ("active", "reloading")
+_UNDER_WAY = ("activating", "deactivating")
 _FULL = 85  # percent
 _MOST_READ = 1 << 16
 
@@ -31,6 +32,7 @@ class Service:
     ``stores`` the digest over the key and trust stores on disk. ``silent`` is whether it runs but
     does not answer, and ``askable`` whether the host has the stores to ask with. ``full`` are mount
     points of its data that have little room, by how much of them is used, in percent.
+    ``under_way`` is whether systemd starts or stops it just now, as one that keeps crashing.
     """
 
     running: bool = False
@@ -41,6 +43,7 @@ class Service:
     silent: bool = False
     askable: bool = True
     full: Mapping[str, int] = field(default_factory=dict)
+    under_way: bool = False
 
     @property
     def configuration(self) -> dict[str, str]:
@@ -64,6 +67,7 @@ def service(unit: str, data: list[str], stores: list[str]) -> dict[str, Any]:
     shown = unit_state(unit, "ActiveState", "UnitFileState")
     return {
         "running": shown["ActiveState"] in _RUNS,
+        "under_way": shown["ActiveState"] in _UNDER_WAY,
         "enabled": shown["UnitFileState"] == "enabled",
         "started_with": started_with(unit),
         "stores": stores_digest(stores),
