@@ -80,7 +80,8 @@ class Prometheus:
 @contextmanager
 def watching(cluster: Cluster, programs: Path) -> Iterator[Prometheus]:
     out = programs.parent / "metrics"
-    result = cluster.python("-m", "strongbox", "metrics", "-i", INVENTORY, "--out", str(out))
+    metrics = ("-m", "strongbox", "metrics", "-i", INVENTORY)
+    result = cluster.python(*metrics, "--out", str(out))
     assert result.returncode == 0, result.stderr
     (config,) = out.glob("*/prometheus.yml")
     words = [
@@ -95,3 +96,6 @@ def watching(cluster: Cluster, programs: Path) -> Iterator[Prometheus]:
         finally:
             process.terminate()
             process.wait()
+            # Or an authority that a later test replaces would be kept for it.
+            result = cluster.python(*metrics, "--forget")
+    assert result.returncode == 0, result.stderr

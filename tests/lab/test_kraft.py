@@ -41,6 +41,14 @@ def followers(cluster: Cluster) -> dict[int, str]:
     return {int(row[0]): row[1] for row in rows if row[-1] in ("Leader", "Follower")}
 
 
+def taken(cluster: Cluster, command: str) -> bool:
+    """Whether that has taken a vote. It fails for no other reason than that nobody leads yet."""
+    told = cluster.ssh("kafka1", f"{command} 2>&1; echo $?")
+    is_done = told.splitlines()[-1] == "0"
+    assert is_done or AGAIN in told, told
+    return is_done
+
+
 def test_a_second_run_changes_nothing(kraft: Cluster) -> None:
     before = kraft.pids()
     assert changed(kraft.site()) == {}
@@ -57,9 +65,6 @@ def test_every_claim_is_checked_and_holds(kraft: Cluster) -> None:
 def test_prometheus_hears_of_all(kraft: Cluster, programs: Path) -> None:
     with watching(kraft, programs) as prometheus:
         prometheus.tells_all()
-    # Or an authority that is replaced would be kept for it.
-    forgotten = kraft.python("-m", "strongbox", "metrics", "-i", INVENTORY, "--forget")
-    assert forgotten.returncode == 0, forgotten.stderr
 
 
 def test_settings_change_and_no_message_is_lost(kraft: Cluster, tmp_path: Path) -> None:
@@ -105,8 +110,7 @@ def test_controllers_come_and_go(kraft: Cluster, tmp_path: Path) -> None:
         assert str(number) in take and "Nothing was changed" in message
         kraft.ssh(f"controller{number - 1000}", stop)
         assert AGAIN in message
-        until(lambda take=take: AGAIN not in kraft.ssh("kafka1", f"{take} 2>&1", check=False),
-              "a controller that leads")  # fmt: skip
+        until(lambda take=take: taken(kraft, take), "a controller that leads")
         assert number not in followers(kraft)
     assert kraft.everywhere(configured) == before
     kraft.hang_up("controller4", "controller5")
