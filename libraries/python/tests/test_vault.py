@@ -194,6 +194,19 @@ def test_token_that_an_agent_renews_expires_later(
         assert says in _refusal(vault, place.key)
 
 
+def test_token_can_expire_half_a_second_before_vault_said(
+    place: Place, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    """Vault rounds the present to a second before it counts what is left."""
+    token, vault = place.token(ttl="1h"), place.vault()
+    left = place.openbao.call("auth/token/lookup", token=token)["data"]["ttl"]
+    monkeypatch.setattr(module, "monotonic", lambda: 0.0)
+    assert vault.new_key(place.key, "production", "orders")
+    place.openbao.call("auth/token/revoke", token=token)  # as it would be then
+    monkeypatch.setattr(module, "monotonic", lambda: left - 0.5)
+    assert re.match("Away: .* has expired", _refusal(vault, place.key))
+
+
 def test_expired_token_stops_no_writer_that_has_a_key(
     place: Place,
     properties: Properties,
