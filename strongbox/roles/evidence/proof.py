@@ -204,12 +204,16 @@ def _traced(name: str, user: str) -> Judgement:
     return Judgement(wrong, f"tried as {', '.join(said)}")
 
 
-# Too small for the buffers that a broker makes while it starts.
+# Too small for the cleaner's buffer, which a broker makes while it starts. The operator may have
+# declared a smaller one, or none.
 _OUT_OF_MEMORY = """set -eu
 drop=/run/systemd/system/kafka.service.d; mkdir -p $drop
 trap 'rm -rf $drop; systemctl daemon-reload' EXIT
 start=$(sed -n '/^ExecStart=/,/[^\\\\]$/p' /etc/systemd/system/kafka.service |
     sed 's/-Xm[sx][0-9]*[mg]//g; s/^  -cp /  -Xmx80m -cp /')
+for it in enable=true threads=1 dedupe.buffer.size=134217728; do
+    start="$start --override log.cleaner.$it"
+done
 printf '[Service]\\nRestart=no\\nExecStart=\\n%s\\n' "$start" >$drop/memory.conf
 systemctl daemon-reload; systemctl restart kafka
 for i in $(seq 600); do
