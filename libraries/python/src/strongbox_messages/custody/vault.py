@@ -129,6 +129,7 @@ class Vault:
 
         :raises Away:
         """
+        asked = monotonic()
         status, answer = self._send("auth/token/lookup-self", token, what)
         if _is_outage(status):
             raise _refusal(status, answer, what)
@@ -136,7 +137,7 @@ class Vault:
             data = answer["data"]
             # For a moment an expired one has no more than what it was given.
             # Vault tells whole seconds, which can be more than the token has left.
-            return monotonic() + data["ttl"] - 1 if data.get("creation_ttl") else inf
+            return asked + data["ttl"] - 1 if data.get("creation_ttl") else inf
         except (AttributeError, KeyError, TypeError):
             return None
 
