@@ -195,5 +195,7 @@ def test_a_broker_that_does_not_come_back_stops_the_roll(cluster: Cluster, held:
     serves(cluster)
     if held:
         cluster.ssh(crashing, HELD_START)
-    assert cluster.pyinfra("-y").returncode == 0
+    repaired = changed(cluster.site())
+    if held:
+        assert restarted(repaired) == [crashing]
     cluster.assert_in_step()

@@ -405,6 +405,29 @@ def test_a_broker_that_systemd_is_starting_has_a_turn(
     assert turns == ([[NAMES[0]]] if under_way else [])
 
 
+@pytest.mark.parametrize("since", [{"running": False}, {"silent": True}])
+def test_a_broker_that_has_crashed_again_before_its_turn_is_waited_for(
+    nodes: dict[str, BrokerHost], monkeypatch: pytest.MonkeyPatch, since: dict[str, bool]
+) -> None:
+    monkeypatch.setitem(state.__dict__, "_strongbox_shared", {})
+    seen = {name: observed(node) for name, node in nodes.items()}
+    seen[NAMES[0]] = observed(nodes[NAMES[0]], **since)
+    with Run(answers(seen)) as run:
+        begin, wait = run.commands(NAMES[0], restart, service=KAFKA, hosts=nodes, of=NAMES[:1])
+    assert "systemctl start kafka.service" in begin and "did not come back" in wait
+
+
+def test_a_broker_that_was_starting_and_leads_by_now_is_last(
+    nodes: dict[str, BrokerHost], monkeypatch: pytest.MonkeyPatch
+) -> None:
+    seen = {name: outdated(node) for name, node in nodes.items()}
+    starting = outdated(nodes[NAMES[0]], running=False, under_way=True)
+    monkeypatch.setitem(state.__dict__, "_strongbox_shared", {})
+    monkeypatch.setattr(lifecycle.Lifecycle, "look", lambda *_: seen | {NAMES[0]: starting})
+    with Run(answers(seen, described())) as run, run.on(NAMES[0]):
+        assert KAFKA.order(nodes, NAMES)[-1] == NAMES[0]
+
+
 def test_who_is_next_is_one_of_those_that_are_asked_about(
     nodes: dict[str, BrokerHost], monkeypatch: pytest.MonkeyPatch
 ) -> None:

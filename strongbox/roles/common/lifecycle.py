@@ -264,9 +264,11 @@ class Lifecycle(Generic[Node, Seen]):
 
         def find() -> str:
             left = {*of} - {self.next(hosts, of, before) for before in range(turn)}
-            serving = {
-                name for name, it in self.look(hosts).items() if it.running and not it.silent
+            seen = {
+                name: self.observe(name, hosts) if it.under_way and name in left else it
+                for name, it in self.look(hosts).items()
             }
+            serving = {name for name, it in seen.items() if it.running and not it.silent}
             leader = self.leader(hosts) if len(left) > 1 else None
             (name,) = next_turn(
                 Server(name, serves=name in serving, leads=name == leader) for name in left
@@ -378,7 +380,13 @@ def restart(
     node = hosts[host.name]
     seen = service.settled(node, lambda seen: service.outdated(seen, node))
     if not service.outdated(seen, node):
-        host.noop(f"{service.title} runs with the declared configuration")
+        # One that keeps crashing may have done so again since it was left for its turn.
+        step = service.to_start(seen, False) if of and state.is_executing else Start.NOTHING
+        if step is Start.NOTHING:
+            host.noop(f"{service.title} runs with the declared configuration")
+        else:
+            changing(step.value.format(service.title))
+            yield from service.come_up(node, "start")
         return
     if not state.is_executing and service.to_start(seen, True) is Start.RESTART:
         host.noop(f"{service.title} was restarted before, as it did not serve")
