@@ -169,6 +169,7 @@ def _opens(cluster: Cluster, host: str, key: bytes) -> int:
     return int(cluster.ssh(host, script, stdin=base64.b64encode(key).decode() + "\n"))
 
 
+@takes_long
 def test_after_a_power_cut_nothing_starts_until_it_is_unlocked(encrypted: Cluster) -> None:
     encrypted.tool("cut", "kafka1")
     encrypted.tool("start", "kafka1")

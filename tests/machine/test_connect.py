@@ -15,9 +15,10 @@ from tests.machine.software import jars
 from tests.machine.workers import NUMBERS, Worker, working
 from tests.speed import until
 
+pytestmark = takes_long
 
-@pytest.fixture(scope="module", params=[KAFKA_3, pytest.param(KAFKA_4, marks=takes_long)],
-                ids=lambda release: release.version)  # fmt: skip
+
+@pytest.fixture(scope="module", params=[KAFKA_3, KAFKA_4], ids=lambda release: release.version)
 def worker(
     request: pytest.FixtureRequest, broker: Broker, tmp_path_factory: pytest.TempPathFactory
 ) -> Iterator[Worker]:

@@ -144,6 +144,7 @@ def test_versions_in_vault(
     assert key.versions == (2, 2)
 
 
+@takes_long
 def test_whole_key_in_vault(
     site: Applications, vault: Vault, disable: Disable, capfd: pytest.CaptureFixture[str]
 ) -> None:
@@ -160,6 +161,7 @@ def test_whole_key_in_vault(
     assert key.versions == (3, 3)
 
 
+@takes_long
 def test_key_in_aws(
     site: Applications, broker: Broker, disable: Disable, monkeypatch: pytest.MonkeyPatch
 ) -> None:

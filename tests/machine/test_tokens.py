@@ -45,6 +45,7 @@ from tests.unit.test_tokens import log_in
 from tests.unit.tls_support import CLUSTER, YEAR, make_cluster
 
 __all__ = ["ours"]
+pytestmark = takes_long
 STAFF = {
     "auth": "oidc",
     "applications": {"billing": "9c1e", "reports": ["77aa", "77ab"]},
@@ -106,11 +107,7 @@ class Running:
         return False
 
 
-@pytest.fixture(
-    scope="module",
-    params=[pytest.param(KAFKA_3, marks=takes_long), KAFKA_4],
-    ids=lambda release: release.version,
-)
+@pytest.fixture(scope="module", params=[KAFKA_3, KAFKA_4], ids=lambda release: release.version)
 def libs(request: pytest.FixtureRequest) -> Path:
     return jars(request.param)
 
