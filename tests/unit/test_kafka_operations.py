@@ -405,7 +405,7 @@ def test_a_broker_that_systemd_is_starting_has_a_turn(
     assert turns == ([[NAMES[0]]] if under_way else [])
 
 
-@pytest.mark.parametrize("since", [{"running": False}, {"silent": True}])
+@pytest.mark.parametrize("since", [{"running": False, "under_way": True}, {"silent": True}])
 def test_a_broker_that_has_crashed_again_before_its_turn_is_waited_for(
     nodes: dict[str, BrokerHost], monkeypatch: pytest.MonkeyPatch, since: dict[str, bool]
 ) -> None:
@@ -415,6 +415,15 @@ def test_a_broker_that_has_crashed_again_before_its_turn_is_waited_for(
     with Run(answers(seen)) as run:
         begin, wait = run.commands(NAMES[0], restart, service=KAFKA, hosts=nodes, of=NAMES[:1])
     assert "systemctl start kafka.service" in begin and "did not come back" in wait
+
+
+def test_a_broker_that_was_stopped_before_its_turn_stays_down(
+    nodes: dict[str, BrokerHost], monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setitem(state.__dict__, "_strongbox_shared", {})
+    seen = {name: observed(node, running=name != NAMES[0]) for name, node in nodes.items()}
+    with Run(answers(seen)) as run:
+        assert run.commands(NAMES[0], restart, service=KAFKA, hosts=nodes, of=NAMES[:1]) == []
 
 
 def test_a_broker_that_was_starting_and_leads_by_now_is_last(

@@ -380,8 +380,10 @@ def restart(
     node = hosts[host.name]
     seen = service.settled(node, lambda seen: service.outdated(seen, node))
     if not service.outdated(seen, node):
-        # One that keeps crashing may have done so again since it was left for its turn.
-        step = service.to_start(seen, False) if of and state.is_executing else Start.NOTHING
+        # One that keeps crashing may have done so again since it was left for its turn. One that
+        # somebody has stopped meanwhile stays down.
+        may_come = of and state.is_executing and (seen.running or seen.under_way)
+        step = service.to_start(seen, False) if may_come else Start.NOTHING
         if step is Start.NOTHING:
             host.noop(f"{service.title} runs with the declared configuration")
         else:
