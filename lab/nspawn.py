@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import hashlib
 from collections.abc import Callable, Sequence
 from contextlib import suppress
 from pathlib import Path
@@ -17,6 +18,7 @@ _INTERFACE = "host0"
 _INOTIFY_EACH = 3
 _INOTIFY_LIMIT = Path("/proc/sys/fs/inotify/max_user_instances")
 _RUN = Path("/run/systemd/nspawn")
+_OVER_ETC = 'mount -t overlay overlay -o "lowerdir=$1:/etc" /etc && shift && exec "$@"'
 
 
 class Nspawn(HostDriver):
@@ -55,6 +57,19 @@ class Nspawn(HostDriver):
             run("mount", "-t", "overlay", self.lab.namespace, "-o", layers, str(root))
         return root
 
+    def _with_machine_id(self, host: Host) -> list[str]:
+        """Return the words that give a command an /etc/machine-id of its own.
+
+        systemd-nspawn derives the host's MAC addresses from that file and does not start without
+        it, but in a container or chroot the file is often empty or missing.
+        """
+        etc = self._folder(host) / "nspawn-etc"
+        etc.mkdir(exist_ok=True)
+        digest = hashlib.sha256(self._machine(host).encode()).hexdigest()
+        (etc / "machine-id").write_text(f"{digest[:32]}\n")
+        unshare = ["unshare", "--mount", "--propagation", "slave"]
+        return [*unshare, "sh", "-c", _OVER_ETC, "sh", str(etc)]
+
     def start(self, host: Host, *, shuffle_disks: bool = False) -> None:
         if self.is_running(host):
             return
@@ -64,7 +79,8 @@ class Nspawn(HostDriver):
         root = self._mount(host)
         rootfs.configure(self.lab, host, root, _INTERFACE)
         self._launch(
-            host, "systemd-nspawn", "--boot", "--quiet", "--register=no",
+            host, *self._with_machine_id(host),
+            "systemd-nspawn", "--boot", "--quiet", "--register=no",
             "--keep-unit", "--console=read-only", f"--network-bridge={BRIDGE}",
             f"--directory={root}", f"--machine={self._machine(host)}", "systemd.show_status=yes",
         )  # fmt: skip

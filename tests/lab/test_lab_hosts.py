@@ -65,6 +65,26 @@ def hosts(lab: Lab) -> dict[str, int]:
     return init_pids(lab)
 
 
+@pytest.mark.parametrize("damage", [": >/etc/machine-id", "rm -f /etc/machine-id"])
+def test_hosts_start_on_a_machine_without_a_machine_id(
+    lab: Lab, hosts: dict[str, int], tmp_path: Path, damage: str
+) -> None:
+    address = "cat /sys/class/net/host0/address"
+    before = ssh(lab, "zk1", address)
+    good(tool(lab, "stop", "zk1"))
+    script = (
+        'cd "$1" && mkdir upper work && '
+        "mount -t overlay overlay -o lowerdir=/etc,upperdir=upper,workdir=work /etc && "
+        f'{damage} && cd - && shift && exec "$@"'
+    )
+    start = [sys.executable, "-m", "lab", "--name", lab.name, "start", "zk1"]
+    unshare = ["unshare", "--mount", "--propagation", "slave"]
+    subprocess.run(
+        [*unshare, "sh", "-c", script, "sh", str(tmp_path), *start], cwd=PROJECT, check=True
+    )
+    assert ssh(lab, "zk1", address) == before
+
+
 def test_hosts_have_systemd_and_an_unprivileged_user_with_sudo(
     lab: Lab, hosts: dict[str, int]
 ) -> None:
