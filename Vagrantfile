@@ -93,6 +93,8 @@ Vagrant.configure("2") do |config|
           libvirt.kernel = box["kernel"]
           libvirt.initrd = box["initrd"]
           libvirt.cmd_line = box["cmd_line"]
+          libvirt.serial type: "file",
+                         source: { path: File.join(plan["consoles"], "#{wanted["name"]}.log") }
           # The box made here has all that a machine needs, so nothing is let out.
           libvirt.management_network_mode = "none"
         end

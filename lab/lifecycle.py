@@ -16,7 +16,7 @@ from lab import image, network
 from lab.driver import HostDriver
 from lab.network import run
 from lab.nspawn import Nspawn
-from lab.state import MOST_DATA_DISKS, Host, Lab, LabError, Plan, plan_hosts
+from lab.state import MOST_DATA_DISKS, Host, Lab, LabError, Plan, console_lines, plan_hosts
 from lab.uml import Uml
 from strongbox.roles.common import files
 from strongbox.running.lines import counted
@@ -218,6 +218,5 @@ def _answers(drive: HostDriver, host: Host, given_up: threading.Event) -> None:
         if drive.is_running(host)
         else "before it ended"
     )
-    tail = console.read_text(errors="replace").split("\n")[-CONSOLE_LINES:]
-    lines = "\n".join(line for line in map(str.strip, tail) if line)
+    lines = "\n".join(console_lines(console)[-CONSOLE_LINES:])
     raise LabError(f"{host.name} did not answer on SSH {reason}; its console:\n{lines}")

@@ -44,6 +44,16 @@ def environment() -> dict[str, str]:
     return kept | {"PYINFRA_PROGRESS": "off"}
 
 
+def console_lines(console: Path) -> list[str]:
+    """Return the non-empty lines of a host's console log, without terminal control codes."""
+    try:
+        text = console.read_text(errors="replace")
+    except FileNotFoundError:
+        return []
+    text = re.sub(r"\x1b\[[0-9;?]*[A-Za-z]|[\x00-\x08\x0b-\x1f\x7f-\x9f]", "", text)
+    return [line for line in map(str.strip, text.split("\n")) if line]
+
+
 @contextmanager
 def alone(folder: Path, say: Callable[[str], None], mode: int = 0o755) -> Iterator[None]:
     """Keeps out other processes that are to be alone in that folder too. Makes it.

@@ -32,6 +32,8 @@ _INSECURE_KEY = (
     "9c9WhQ== vagrant insecure public key"
 )
 _SETUP = f"""{image.SETUP}
+# Debian's defaults: its Vagrant does not offer the one key exchange that the lab's hosts allow.
+sed -i /^KexAlgorithms/d /etc/ssh/sshd_config.d/lab.conf
 cat >/home/{USER}/.ssh/authorized_keys <<'END'
 {_INSECURE_KEY}
 END
@@ -59,7 +61,16 @@ ExecStart=/usr/bin/ssh-keygen -q -t ed25519 -N "" -f /etc/ssh/ssh_host_ed25519_k
 [Install]
 WantedBy=multi-user.target
 END
-systemctl enable -q ssh-host-key
+cat >/etc/systemd/system/ssh-log.service <<'END'
+[Unit]
+Description=Copies sshd's log to the console, where it can be read when no login works
+[Service]
+ExecStart=/usr/bin/journalctl --boot --follow --lines=all --quiet --no-hostname --unit=ssh.service
+StandardOutput=append:/dev/ttyS0
+[Install]
+WantedBy=multi-user.target
+END
+systemctl enable -q ssh-host-key ssh-log
 systemctl mask -q serial-getty@.service
 """
 _BOX_VAGRANTFILE = f"""Vagrant.configure("2") do |config|

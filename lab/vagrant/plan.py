@@ -60,6 +60,7 @@ class Plan:
     """
     :param accelerator: ``kvm``, or ``qemu`` for plain emulation. VirtualBox takes no notice.
     :param folder: where the machines' addresses and keys are written down.
+    :param consoles: the folder of the machines' console logs, ``NAME.log``.
     """
 
     box: Box
@@ -69,6 +70,7 @@ class Plan:
     machines: tuple[Machine, ...]
     hosts_file: str
     folder: str
+    consoles: str
 
 
 def lab() -> Lab:
@@ -119,6 +121,7 @@ def read(environment: Mapping[str, str]) -> Plan:
         machines=machines,
         hosts_file=etc_hosts(machines),
         folder=str(lab().folder),
+        consoles=str(lab().folder / "consoles"),
     )
 
 

@@ -105,7 +105,7 @@ class Proof:
     def _reboot(self, item: Made) -> None:
         """Shuts it down in order, and starts it again."""
         before = self.vagrant.ssh(item, "cat /proc/sys/kernel/random/boot_id")
-        self.vagrant.run("vagrant", "--no-tty", "reload", item.name)
+        self.vagrant.boot("reload", item.name)
         after = self.vagrant.ssh(item, "cat /proc/sys/kernel/random/boot_id")
         if before == after:
             raise LabError(f"{item.name} did not reboot")

@@ -10,7 +10,7 @@ from pathlib import Path
 
 from lab import network
 from lab.state import PROJECT, LabError, environment
-from lab.vagrant import box, declare, machines, plan, probe
+from lab.vagrant import boot, box, declare, machines, plan, probe
 from lab.vagrant.libvirt import Libvirt
 from lab.vagrant.machines import Made
 
@@ -51,6 +51,15 @@ class Vagrant:
         if result.returncode != 0:
             raise LabError(f"{' '.join(command[:3])}: exit code {result.returncode}, see above")
 
+    def boot(self, verb: str, name: str) -> None:
+        """Run ``vagrant up`` or ``vagrant reload`` for one machine.
+
+        :raises LabError: when the machine does not come up, with the cause from its console.
+        """
+        console = Path(plan.read(os.environ).consoles) / f"{name}.log"
+        command = [*self.words(), "vagrant", "--no-tty", verb, name]
+        boot.run(command, self.environment(), name, console)
+
     def ssh(self, made: Made, command: str) -> str:
         """Standard output of a command on the machine.
 
@@ -70,7 +79,8 @@ class Vagrant:
             self.libvirt.start()
             where = "a libvirt of their own" if self.libvirt.is_ours else "this machine's libvirt"
             self.say(f"{len(wanted.machines)} machines in {where}")
-            self.run("vagrant", "--no-tty", "up", "--no-parallel")
+            for machine in wanted.machines:
+                self.boot("up", machine.name)
         self.say(f"they answer: {' '.join(made.name for made in machines.read(self.lab.folder))}")
 
     def _choose_accelerator(self, folder: Path) -> None:
