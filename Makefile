@@ -5,6 +5,8 @@ BIN := $(VENV)/bin
 STAMP := $(VENV)/.installed
 PIP := $(BIN)/pip install --quiet --disable-pip-version-check
 export STRONGBOX_LAB ?= lab
+# A plain `su` leaves these out, and dpkg, cryptsetup and the lab need them.
+export PATH := $(PATH):/usr/sbin:/sbin
 # Maven, which runs for seconds, takes two thirds of the processor time with the quick compiler alone.
 export MAVEN_OPTS ?= -XX:TieredStopAtLevel=1 -XX:+UseSerialGC
 # With it set, every process would compile all that it imports.

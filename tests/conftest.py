@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import signal
 from pathlib import Path
 
 import pytest
@@ -14,6 +15,12 @@ from tests.machine.software import jars
 # A busy machine is no failure, and short runs all try the same.
 settings.register_profile("strongbox", examples(100, most=100), derandomize=not THOROUGH)
 settings.load_profile("strongbox")
+
+
+def pytest_configure() -> None:
+    # A script's background job ignores SIGINT, and so would the runs that tests interrupt.
+    if signal.getsignal(signal.SIGINT) is signal.SIG_IGN:
+        signal.signal(signal.SIGINT, signal.default_int_handler)
 
 
 def pytest_runtest_logreport(report: pytest.TestReport) -> None:
