@@ -24,12 +24,11 @@ def told(
     (mirror / "dists/stable").mkdir(parents=True)
     (mirror / "dists/stable/Release").write_text("Components: main\nSHA256:\n")
     entry = f"deb [trusted=yes] {source.format(mirror=mirror)}\n"
-    (folder / "sources.list").write_text(entry * 2)  # of which apt warns
+    (folder / "etc/apt.conf.d").mkdir(parents=True)
+    (folder / "etc/sources.list").write_text(entry * 2)  # of which apt warns
     config = folder / "apt.conf"
-    config.write_text(
-        f'Dir::Etc::SourceList "{folder}/sources.list";\nDir::Etc::SourceParts "{folder}/none";\n'
-        'Acquire::Retries "0";\n'
-    )
+    # None of this machine's configuration is read.
+    config.write_text(f'Dir::Etc "{folder}/etc";\nAcquire::Retries "0";\n')
     program = programs.program(Path(updates.__file__))
     done = subprocess.run(
         [sys.executable, "-I", "-c", program, "cron", "apt", java],

@@ -50,9 +50,9 @@ def test_a_package_on_hold_is_installed(tmp_path):
 
 @pytest.fixture
 def apt(tmp_path):
-    """This machine's apt, in a folder of its own, with an archive of three packages: which ones a
-    command would install."""
-    for folder in ("lists/partial", "archives/partial", "updates", "info"):
+    """This machine's apt with its own state and configuration, and a repository of three packages.
+    Returns a function that runs a command and lists the packages that it would install."""
+    for folder in ("lists/partial", "archives/partial", "updates", "info", "etc/apt.conf.d"):
         (tmp_path / folder).mkdir(parents=True)
     for file in ("status", "available"):
         (tmp_path / file).touch()
@@ -66,12 +66,12 @@ def apt(tmp_path):
     )
     for name in names:
         (tmp_path / f"{name}.deb").write_text("-")
-    (tmp_path / "sources.list").write_text(f"deb [trusted=yes] file:{tmp_path} ./\n")
+    # With file:, apt's list would be a link that disappears with the repository.
+    (tmp_path / "etc/sources.list").write_text(f"deb [trusted=yes] copy:{tmp_path} ./\n")
     config = tmp_path / "apt.conf"
     config.write_text(
         f'Dir::State "{tmp_path}"; Dir::State::status "{tmp_path}/status"; Dir::Cache "{tmp_path}";'
-        f'Dir::Etc::sourcelist "{tmp_path}/sources.list"; Dir::Etc::sourceparts "/dev/null";'
-        'APT::Get::Download-Only "true"; APT::Sandbox::User "root";'
+        f'Dir::Etc "{tmp_path}/etc"; APT::Get::Download-Only "true"; APT::Sandbox::User "root";'
     )
     own = {"APT_CONFIG": str(config), "DPKG_ADMINDIR": str(tmp_path), "DPKG_FORCE": "not-root"}
 
