@@ -13,16 +13,18 @@ export MAVEN_OPTS ?= -XX:TieredStopAtLevel=1 -XX:+UseSerialGC
 unexport PYTHONDONTWRITEBYTECODE
 
 .PHONY: help tools python packages fetched for-lab prerequisites lab lab-down check libraries \
-  test-libraries test test-hosts test-long bench lock vagrant vagrant-box vagrant-down \
-  vagrant-prerequisites
+  test-libraries test test-hosts test-changed test-file test-long bench lock vagrant vagrant-box \
+  vagrant-down vagrant-prerequisites
 
 help:
 	@echo 'make tools     strongbox and pyinfra in .venv, for hosts of your own'
 	@echo 'make lab       six hosts with their own kernels: ZooKeeper and Kafka, every connection TLS;'
 	@echo '               prints how to connect. STRONGBOX_LAB_DRIVER=nspawn makes them containers'
 	@echo 'make lab-down  removes them without a trace'
-	@echo 'make test      every test that CI runs, on hosts of its own'
-	@echo 'make test-long the same, with all that is left out there for its time: hours.'
+	@echo 'make test      the main test suite, on hosts of its own: about 20 minutes'
+	@echo 'make test-changed  the long tests that your change affects: [BASE=COMMIT] [MINUTES=N] [LIST=1]'
+	@echo 'make test-file FILE=tests/lab/test_kraft.py  one test file with its long tests'
+	@echo 'make test-long make test and all long tests: hours.'
 	@echo '               A part takes up to about one: PART=$(subst $() ,|,$(strip $(PART)))'
 	@echo 'make bench     compares a run that changes nothing with an Ansible playbook'
 	@echo 'make vagrant   a cluster on virtual machines with LUKS, through a reboot: docs/vagrant.md'
@@ -127,6 +129,18 @@ test: prerequisites
 test-hosts: $(STAMP) | $(KAFKA_4)
 	@echo '--> tests on disks, containers and hosts with kernels of their own (the longest part)'
 	$(call on_labs,tests/lab tests/machine,3)
+
+# tests/long.toml maps changed files to long tests.
+test-changed: $(STAMP)
+	@$(BIN)/python -m tests.long $(if $(BASE),--base='$(BASE)') $(if $(MINUTES),--minutes=$(MINUTES)) \
+	  $(if $(ROTATE),--rotate) $(if $(LIST),--list)
+
+# SEED makes property tests repeatable.
+NEEDS_LIBRARIES := tests/lab/test_database.py tests/lab/test_messages_clients.py
+test-file: export STRONGBOX_THOROUGH := 1
+test-file: prerequisites $(if $(filter $(NEEDS_LIBRARIES),$(FILE)),libraries) | $(KAFKA_4)
+	$(if $(FILE),,$(error name a test file: make test-file FILE=tests/lab/test_kraft.py))
+	$(call on_labs,$(if $(SEED),--hypothesis-seed=$(SEED)) $(FILE),0)
 
 # All that `make test` has, and what is left out there for its time: each reboot, each moment of a
 # kill, 2,000 examples of each property. In parts, as all of them take hours.

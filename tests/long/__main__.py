@@ -1,0 +1,85 @@
+"""What ``make test-changed`` runs: the long tests that the changes since a base commit affect."""
+
+from __future__ import annotations
+
+import math
+import subprocess
+import sys
+from functools import partial
+
+import click
+
+from lab.state import PROJECT, VAGRANT, Lab
+from tests.long import budget, changes, selection
+
+# Not the developer's own lab, which `make lab-down` would remove.
+_LAB = "STRONGBOX_LAB=testx"
+
+
+def _make(*arguments: str) -> bool:
+    command = ["make", "--no-print-directory", *arguments]
+    return subprocess.run(command, cwd=PROJECT, check=False).returncode == 0
+
+
+def run_test(test: str, seed: int) -> bool:
+    """Run one entry of the map on hosts of its own, and return whether it passed."""
+    click.echo(f"--> {test}")
+    if test == "make lab":
+        passed = _make("lab", _LAB)
+        return _make("lab-down", _LAB) and passed
+    if test == "make vagrant":
+        if Lab(VAGRANT).folder.exists():
+            click.echo("this would remove your Vagrant machines: run `make vagrant-down` first")
+            return False
+        return _make("vagrant")
+    return _make("test-file", f"FILE={test}", f"SEED={seed}")
+
+
+@click.command()
+@click.option("--base", default="", help="The commit to compare with.")
+@click.option("--minutes", type=float, default=math.inf, help="Start only the tests that fit.")
+@click.option("--rotate", is_flag=True, help="If nothing is selected, run the next test in turn.")
+@click.option("--list", "list_only", is_flag=True, help="Print the selection and run nothing.")
+def main(base: str, minutes: float, rotate: bool, list_only: bool) -> None:
+    """Run the long tests that a change affects, cheapest first."""
+    test_map = selection.load(PROJECT)
+    try:
+        base = changes.find_base(PROJECT, base)
+        changed = changes.list_changed(PROJECT, base)
+        commits = changes.count_commits(PROJECT)
+        files = changes.list_files(PROJECT)
+    except changes.GitError as error:
+        raise click.ClickException(str(error)) from None
+    sources = {
+        path: (PROJECT / path).read_text()
+        for path in files
+        if path.startswith("tests/") and path.endswith(".py")
+    }
+    tests = test_map.select(changed, sources)
+    click.echo(f"--> files changed since {base[:8]}: {len(changed)}; long tests: {len(tests)}")
+    if rotate and not tests:
+        tests = [test_map.next_in_rotation(commits)]
+        click.echo("--> taking the next long test in turn")
+    for test in tests:
+        click.echo(f"{test_map.minutes[test]:6.1f} min  {test}")
+    if list_only or not tests:
+        return
+    run = partial(run_test, seed=commits)
+    results = list(budget.run_within(minutes, tests, test_map.minutes, run))
+    click.echo("--> long tests")
+    for result in results:
+        click.echo(f"{result.outcome:<8}{result.minutes:6.1f} min  {result.test}")
+    outcomes = [result.outcome for result in results]
+    if left := outcomes.count("not run"):
+        click.echo(
+            f"{left} did not fit into {minutes:.0f} minutes and are untested: "
+            f"`make test-changed BASE={base[:8]}` runs the whole selection"
+        )
+    click.echo(
+        f"{outcomes.count('passed')} passed, {outcomes.count('FAILED')} failed, {left} skipped"
+    )
+    sys.exit("FAILED" in outcomes)
+
+
+if __name__ == "__main__":
+    main()

@@ -1,0 +1,97 @@
+"""Decides which long tests a change affects, by the map in ``tests/long.toml``."""
+
+from __future__ import annotations
+
+import re
+import tomllib
+from collections.abc import Collection, Iterable, Mapping
+from dataclasses import dataclass
+from fnmatch import fnmatchcase
+from pathlib import Path, PurePosixPath
+
+MAP_FILE = "tests/long.toml"
+
+
+@dataclass(frozen=True)
+class Rule:
+    """A change to a file that matches one of `patterns` selects `tests`."""
+
+    patterns: tuple[str, ...]
+    tests: tuple[str, ...]
+
+    def matches(self, path: str) -> bool:
+        return any(fnmatchcase(path, pattern) for pattern in self.patterns)
+
+
+@dataclass(frozen=True)
+class LongTestMap:
+    """:ivar minutes: duration of each long test: the path of a test file, or ``make TARGET``."""
+
+    minutes: Mapping[str, float]
+    rules: tuple[Rule, ...]
+
+    def select(self, changed: Collection[str], test_sources: Mapping[str, str]) -> list[str]:
+        """Return the long tests that the changed files affect, cheapest first.
+
+        :param test_sources: the text of each Python file under ``tests/``, by path.
+        """
+        selected = find_dependents(changed, test_sources) & self.minutes.keys()
+        for rule in self.rules:
+            if any(map(rule.matches, changed)):
+                selected.update(rule.tests)
+        return sorted(selected, key=lambda test: (self.minutes[test], test))
+
+    def next_in_rotation(self, commit_count: int) -> str:
+        """Return the long test whose turn it is: each commit advances the rotation by one."""
+        return sorted(self.minutes)[commit_count % len(self.minutes)]
+
+
+def load(project: Path) -> LongTestMap:
+    data = tomllib.loads((project / MAP_FILE).read_text())
+    rules = (
+        Rule(_expand(rule["paths"]), tuple(map(_full_name, _expand(rule["tests"]))))
+        for rule in data["rule"]
+    )
+    minutes = {_full_name(name): value for name, value in data["minutes"].items()}
+    return LongTestMap(minutes, tuple(rules))
+
+
+def _full_name(name: str) -> str:
+    return name if name.startswith("make ") else f"tests/{name}.py"
+
+
+def _expand(patterns: Iterable[str]) -> tuple[str, ...]:
+    """Expand ``{a,b}`` as a shell does."""
+    expanded: list[str] = []
+    for pattern in patterns:
+        if match := re.fullmatch(r"(.*?)\{(.*?)\}(.*)", pattern):
+            expanded += _expand(match[1] + choice + match[3] for choice in match[2].split(","))
+        else:
+            expanded.append(pattern)
+    return tuple(expanded)
+
+
+def find_dependents(changed: Collection[str], test_sources: Mapping[str, str]) -> set[str]:
+    """Return the changed files under ``tests/``, and all that use them directly or indirectly."""
+    pending = [path for path in changed if path.startswith("tests/")]
+    found = set(pending)
+    while pending:
+        users = _find_users(PurePosixPath(pending.pop()), test_sources) - found
+        found |= users
+        pending += users
+    return found
+
+
+def _find_users(file: PurePosixPath, test_sources: Mapping[str, str]) -> set[str]:
+    """Return the sources that import the file, name it, or have it as their conftest.py."""
+    package, stem = re.escape(".".join(file.parent.parts)), re.escape(file.stem)
+    usage = rf"\b{package}\.{stem}\b|from {package} import (\([^)]*|.*)\b{stem}\b"
+    # Test files are also named in comments and in the scheduler's lists.
+    if not file.name.startswith(("test_", "conftest", "__")):
+        usage += rf"""|["/]{re.escape(file.name)}\b"""
+    is_conftest = file.name == "conftest.py"
+    return {
+        path
+        for path, text in test_sources.items()
+        if re.search(usage, text) or (is_conftest and path.startswith(f"{file.parent}/"))
+    }

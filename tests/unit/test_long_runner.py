@@ -1,0 +1,143 @@
+"""`make test-changed`: its base commit, its time budget and its exit code."""
+
+import os
+import subprocess
+
+import pytest
+from click.testing import CliRunner
+
+from tests.long import __main__ as runner
+from tests.long import budget, changes
+
+MAP = """
+[[rule]]
+paths = ["code/*"]
+tests = ["lab/test_{quick,slow}"]
+[minutes]
+"lab/test_quick" = 1
+"lab/test_slow" = 30
+"""
+QUICK, SLOW = "tests/lab/test_quick.py", "tests/lab/test_slow.py"
+
+
+def git(project, *arguments, hour=0):
+    date = f"@{1_700_000_000 + 3600 * hour} +0000"
+    return subprocess.run(
+        ["git", "-c", "user.name=test", "-c", "user.email=test@example.org", *arguments],
+        cwd=project, env={"PATH": os.environ["PATH"], "GIT_COMMITTER_DATE": date},
+        capture_output=True, text=True, check=True,
+    ).stdout.strip()  # fmt: skip
+
+
+def commit(project, path, hour, text="text"):
+    (project / path).parent.mkdir(exist_ok=True)
+    (project / path).write_text(text)
+    git(project, "add", path)
+    git(project, "commit", "-m", path, hour=hour)
+    return git(project, "rev-parse", "HEAD")
+
+
+def changed(project, base=""):
+    return changes.list_changed(project, changes.find_base(project, base))
+
+
+@pytest.fixture
+def project(tmp_path):
+    git(tmp_path, "init", "-b", "main")
+    commit(tmp_path, "tests/long.toml", 0, MAP)
+    return tmp_path
+
+
+def test_on_main_the_commits_of_the_last_six_hours_are_the_change(project):
+    for path, hour in (("old", 10), ("earlier", 15), ("last", 20)):
+        commit(project, path, hour)
+    assert changed(project) == ["earlier", "last"]
+
+
+def test_a_short_history_counts_as_changed_throughout(project):
+    assert changed(project) == ["tests/long.toml"]
+
+
+def test_a_branch_is_compared_with_where_it_left_main_however_old(project):
+    git(project, "switch", "-c", "topic")
+    commit(project, "first", 10)
+    commit(project, "second", 100)
+    git(project, "switch", "main")
+    commit(project, "on-main", 101)
+    git(project, "switch", "topic")
+    assert changed(project) == changed(project, "main") == ["first", "second"]
+
+
+def test_commits_that_are_not_pushed_are_the_change(project):
+    git(project, "update-ref", "refs/remotes/origin/main", commit(project, "pushed", 99))
+    commit(project, "local", 100)
+    assert changed(project) == ["local"]
+
+
+def test_uncommitted_new_and_renamed_files_count(project):
+    commit(project, "old name", 1)
+    git(project, "mv", "old name", "new name")
+    (project / "untrackéd").touch()
+    assert changed(project) == ["new name", "old name", "untrackéd"]
+
+
+def outcomes(limit, minutes, slowdown):
+    now = [0.0]
+
+    def run(test):
+        now[0] += 60 * minutes[test] * slowdown
+        return True
+
+    results = budget.run_within(limit, list(minutes), minutes, run, lambda: now[0])
+    return [result.outcome for result in results]
+
+
+@pytest.mark.parametrize(("slowdown", "ran"), [(0.25, 3), (1, 2), (2, 1)])
+def test_a_test_starts_only_if_it_fits_at_this_machines_pace(slowdown, ran):
+    expected = ["passed"] * ran + ["not run"] * (3 - ran)
+    assert outcomes(25, {"a": 5, "b": 10, "c": 20}, slowdown) == expected
+
+
+@pytest.fixture
+def invoke(project, monkeypatch):
+    """Runs the command on the small project; returns its result and the tests that it started."""
+    monkeypatch.setattr(runner, "PROJECT", project)
+
+    def run(*arguments, failing=()):
+        started = []
+        monkeypatch.setattr(
+            runner, "run_test", lambda test, seed: started.append(test) or test not in failing
+        )
+        return CliRunner().invoke(runner.main, arguments), started
+
+    return run
+
+
+def test_a_failure_fails_the_run_and_the_other_tests_still_run(project, invoke):
+    commit(project, "code/a.py", 10)
+    result, started = invoke(failing=[QUICK])
+    assert (result.exit_code, started) == (1, [QUICK, SLOW])
+    assert result.output.endswith("1 passed, 1 failed, 0 skipped\n")
+
+
+def test_what_does_not_fit_is_named(project, invoke):
+    commit(project, "code/a.py", 10)
+    result, started = invoke("--minutes", "10")
+    assert (result.exit_code, started) == (0, [QUICK])
+    assert f"not run   30.0 min  {SLOW}\n1 did not fit into 10 minutes" in result.output
+
+
+def test_without_a_selection_ci_takes_the_tests_in_turn(project, invoke):
+    commit(project, "README.md", 10)
+    assert invoke()[1] == []
+    assert invoke("--rotate")[1] == [QUICK]
+    commit(project, "NOTICE", 20)
+    assert invoke("--rotate")[1] == [SLOW]
+
+
+@pytest.mark.parametrize("base", ["no-such-branch", "--all"])
+def test_an_unknown_base_is_refused_in_one_line(invoke, base):
+    result, started = invoke(f"--base={base}")
+    assert (result.exit_code, started) == (1, [])
+    assert result.output.startswith(f"Error: BASE={base} is not a commit")
+    assert result.output.count("\n") == 1
