@@ -230,11 +230,12 @@ def test_a_listener_that_uses_another_store_is_named(cluster: Cluster) -> None:
 
 
 def _write(cluster: Cluster, host: str, path: str, content: bytes) -> None:
-    group = path.split("/")[3]
+    """Replace a file, and keep its owner and mode."""
     cluster.ssh(
         host,
         f"umask 077; printf %s {shlex.quote(content.decode())} >{path}.n; "
-        f"chown root:{group} {path}.n; chmod 640 {path}.n; mv {path}.n {path}",
+        f"chown --reference={path} {path}.n && chmod --reference={path} {path}.n && "
+        f"mv {path}.n {path}",
     )
 
 
@@ -270,6 +271,8 @@ def test_an_expired_cluster_is_brought_back(cluster: Cluster, what: str) -> None
                 "kafka/tls/client": leaf.broker_client_listener("lab", name, [address]),
                 "kafka/tls/zookeeper": leaf.broker_zookeeper_client("lab"),
             }
+        exporter = f"{cluster.service(host)}/exporter/exporter"
+        specs[exporter] = leaf.exporter("lab", name, [address])
         for store, spec in specs.items():
             item = loaded.generations[spec.authority][-1]
             made: Leaf = leaf.issue(spec, item.certificate, issuers[spec.authority][1], month, then)
