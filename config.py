@@ -1,4 +1,4 @@
-"""pyinfra reads this from the folder it runs in, before the inventory."""
+"""pyinfra's configuration. It is read from the working directory, before the inventory."""
 
 from pyinfra import config
 
@@ -6,8 +6,8 @@ from strongbox.running import preflight
 
 config.REQUIRE_PYINFRA_VERSION = "~=3.10"
 config.SUDO = True
-# The first host that fails stops the run. pyinfra takes this only from here, the inventory or the
-# command line: in a deploy file it would be ignored.
+# Stop the run as soon as one host fails. pyinfra reads this setting only from here, the inventory
+# or the command line, and ignores it in a deploy file.
 config.FAIL_PERCENT = 0
 config.CONNECT_TIMEOUT = 20
 

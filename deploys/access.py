@@ -1,8 +1,11 @@
-"""Topics, rights and quotas as they are declared: pyinfra INVENTORY deploys/access.py
+"""Apply the declared topics, ACLs and quotas.
 
-Shows what comes (+) and what goes (-); --dry only shows it. What is not declared stays, unless
-access_complete names its kind; a topic goes only with --data access_delete_topics=NAME. A run that
-was killed is finished by the same command. See `strongbox help rights`.
+pyinfra INVENTORY deploys/access.py
+
+Shows additions (+) and removals (-); --dry only previews them. Undeclared ACLs and quotas are kept
+unless access_complete lists their kind. A topic is deleted only with
+--data access_delete_topics=NAME. Repeat the command to finish an interrupted run. See
+`strongbox help rights`.
 """
 
 from strongbox.deploys import access

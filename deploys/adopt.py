@@ -1,8 +1,10 @@
-"""A cluster that somebody else installed goes to these brokers: pyinfra INVENTORY deploys/adopt.py
+"""Move an existing Kafka cluster onto these brokers, one phase per run.
 
-One phase a run: they join it, then they lead its partitions, then the old brokers have none.
---data adopt_back=True goes one phase back, and --data adopt_replace=NUMBER empties one old broker.
-A run that was killed is finished by the same command. See `strongbox help adopt`.
+pyinfra INVENTORY deploys/adopt.py
+
+The new brokers join the cluster, become partition leaders, then take over all replicas.
+--data adopt_rollback=True rolls back one phase. --data adopt_replace=NUMBER drains one old broker.
+Repeat the command to finish an interrupted run. See `strongbox help adopt`.
 """
 
 from strongbox.deploys import adopt

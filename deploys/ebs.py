@@ -1,7 +1,9 @@
-"""EBS volumes under a customer's KMS key: pyinfra INVENTORY deploys/ebs.py
+"""Create the EBS volumes, encrypted with a customer managed KMS key.
 
-Run it before deploys/site.py, and after a volume was declared. It makes what is missing and refuses
-what is not encrypted under the key; it never detaches or deletes anything: `strongbox help aws`.
+pyinfra INVENTORY deploys/ebs.py
+
+Run it before deploys/site.py, and after declaring a new volume. It refuses volumes that are not
+encrypted with that key, and never detaches or deletes anything. See `strongbox help aws`.
 """
 
 from strongbox.deploys import ebs

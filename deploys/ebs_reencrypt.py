@@ -1,7 +1,10 @@
-"""Moves brokers onto encrypted EBS volumes: pyinfra INVENTORY deploys/ebs_reencrypt.py
+"""Move brokers onto encrypted EBS volumes.
 
-One broker at a time, and only while the cluster can spare it. The old volume is kept until it is
-named in a run of its own: --data ebs_delete_old=vol-… See `strongbox help aws`.
+pyinfra INVENTORY deploys/ebs_reencrypt.py
+
+Stops one broker at a time, and only if no partition would fall below min.insync.replicas. The old
+volume is kept until you delete it in a separate run with --data ebs_delete_old=VOLUME_ID. See
+`strongbox help aws`.
 """
 
 from strongbox.deploys import ebs_reencrypt

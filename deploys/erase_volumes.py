@@ -1,7 +1,9 @@
-"""Crypto-erase of a disk that leaves: pyinfra INVENTORY deploys/erase_volumes.py
+"""Crypto-erase a disk that is being decommissioned. This cannot be undone.
 
---data volumes_erase_confirm=DISK, its serial or LUKS UUID. Stop the service, unmount and close the
-volume first. Afterwards no key and no backup opens it.
+pyinfra INVENTORY deploys/erase_volumes.py --data volumes_erase_confirm=DISK
+
+DISK is the serial number or LUKS UUID. First stop the service, then unmount and close the volume.
+See `strongbox help volume-keys`.
 """
 
 from strongbox.deploys import erase_volumes

@@ -1,8 +1,10 @@
-"""From ZooKeeper to controllers, one phase a run: pyinfra INVENTORY deploys/migrate_to_kraft.py
+"""Migrate from ZooKeeper to KRaft, one phase per run.
 
-Does what site.py does, with the cluster in its next phase, and ends when that is complete. --data
-migrate_back=True goes one phase back. A run that was killed is finished by the same command. See
-`strongbox help migration`.
+pyinfra INVENTORY deploys/migrate_to_kraft.py
+
+Does what deploys/site.py does, for the next phase, and waits until that phase is complete.
+--data migrate_rollback=True rolls back one phase. Repeat the command to finish an interrupted run.
+See `strongbox help migration`.
 """
 
 from strongbox.deploys import migrate_to_kraft

@@ -1,8 +1,10 @@
-"""Spreads partitions over brokers, racks and disks: pyinfra INVENTORY deploys/move_partitions.py
+"""Reassign partitions to balance brokers, racks and disks.
 
-Run it after brokers were added. --data move_off=HOST empties a broker that leaves and takes it out
-of the cluster, whether it still runs or not. --data move_cancel=True ends what is under way. A run
-that was killed is finished by the same command. See `strongbox help operations`.
+pyinfra INVENTORY deploys/move_partitions.py
+
+Run it after adding brokers. --data move_off=HOST drains a broker, running or not, and removes it
+from the cluster. --data move_cancel=True cancels reassignments in progress. Repeat the command to
+finish an interrupted run. See `strongbox help scaling`.
 """
 
 from strongbox.deploys import move_partitions

@@ -1,8 +1,10 @@
-"""Updates of all hosts' packages, Java among them: pyinfra INVENTORY deploys/patch_hosts.py
+"""Install operating system updates, including Java, one host at a time.
 
-One host at a time, and only while the cluster can spare it. A host reboots when its newest kernel
-does not run, or with --data patch_reboot=True, and its volumes are opened again. A run that was
-killed is finished by the same command. See `strongbox help operations`.
+pyinfra INVENTORY deploys/patch_hosts.py
+
+A service is stopped only if the cluster stays available without it. A host reboots if it is not
+running its newest kernel, or with --data patch_reboot=True; its volumes are then unlocked again.
+Repeat the command to finish an interrupted run. See `strongbox help restarts`.
 """
 
 from strongbox.deploys import patch_hosts

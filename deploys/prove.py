@@ -1,7 +1,9 @@
-"""What only crashes can show, in labs and staging: strongbox prove INVENTORY --confirm CLUSTER
+"""Crash brokers to test that no data leaks to disk. For labs and staging only.
 
-Sends canary messages, makes one broker after the other run out of memory and crash, and searches
-every host for what should not be there. Ends with a verification. See `strongbox help verify`.
+strongbox prove INVENTORY --confirm CLUSTER
+
+Sends canary messages, makes each broker in turn run out of memory and crash, and searches every
+host for leaked data. Then runs the checks. See `strongbox help verify`.
 """
 
 from strongbox.deploys import prove

@@ -1,7 +1,9 @@
-"""A new volume key for one volume, online: pyinfra INVENTORY deploys/reencrypt_volumes.py
+"""Re-encrypt one LUKS volume online with a new volume key.
 
---data volumes_reencrypt_confirm=HOST/VOLUME. All its data is written anew, which takes long; after
-a power cut run deploys/unlock.py, then this again.
+pyinfra INVENTORY deploys/reencrypt_volumes.py --data volumes_reencrypt_confirm=HOST/VOLUME
+
+This rewrites all data, which takes long. After a power cut, run deploys/unlock.py and then repeat
+the command. See `strongbox help volume-keys`.
 """
 
 from strongbox.deploys import reencrypt_volumes

@@ -1,6 +1,8 @@
-"""A damaged LUKS header from its sealed backup: pyinfra INVENTORY deploys/restore_header.py
+"""Restore a damaged LUKS header from its encrypted backup.
 
---data volumes_restore=HOST/VOLUME. Refuses when the header is intact.
+pyinfra INVENTORY deploys/restore_header.py --data volumes_restore=HOST/VOLUME
+
+Refuses to replace an intact header. See `strongbox help volume-keys`.
 """
 
 from strongbox.deploys import restore_header

@@ -1,8 +1,10 @@
-"""New certificates and authorities for a live cluster: pyinfra INVENTORY deploys/rotate_certs.py
+"""Renew certificates or rotate the CAs of a running cluster.
 
-Renews what is due. --data rotate=leaf renews every certificate, --data rotate=ca replaces the
-authorities, --data rotate=recover brings back a cluster whose certificates have expired. Nothing is
-restarted otherwise. A run that was killed is finished by the same command. See
+pyinfra INVENTORY deploys/rotate_certs.py
+
+By default, renews the certificates that are due. --data rotate=leaf renews all of them and
+--data rotate=ca replaces the CAs, without restarting Kafka. --data rotate=recover restores a
+cluster whose certificates have expired. Repeat the command to finish an interrupted run. See
 `strongbox help rotation`.
 """
 

@@ -1,7 +1,10 @@
-"""New keys for LUKS volumes while everything runs: pyinfra INVENTORY deploys/rotate_volume_keys.py
+"""Rotate the keyslot keys of LUKS volumes, one host at a time and without restarts.
 
---data volumes_rotate=volume (the machine keys, unless said otherwise), recovery or all. One host
-after the other; nothing is restarted. A run that was killed is finished by the next one.
+pyinfra INVENTORY deploys/rotate_volume_keys.py
+
+--data volumes_rotate=machine (the default), recovery or all selects the keys. The LUKS volume key
+does not change: deploys/reencrypt_volumes.py replaces that. Repeat the command to finish an
+interrupted run. See `strongbox help volume-keys`.
 """
 
 from strongbox.deploys import rotate_volume_keys

@@ -1,7 +1,10 @@
-"""The whole cluster, any number of times: pyinfra INVENTORY deploys/site.py
+"""Install the cluster, or bring it in line with the inventory and group_data.
 
-Read from top to bottom, this is the order of work. Every host stays at a barrier until all have
-come that far; a failure anywhere stops everything after it.
+pyinfra INVENTORY deploys/site.py
+
+Add --dry --diff to preview the changes. Services whose configuration changed get a rolling restart.
+A failure on any host stops the run. Repeat the command to finish an interrupted run. See
+`strongbox help operations`.
 """
 
 from strongbox.deploys import site

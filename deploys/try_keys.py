@@ -1,7 +1,10 @@
-"""Whether whoever runs it can open every volume: pyinfra INVENTORY deploys/try_keys.py
+"""Test that you can unlock every LUKS volume.
 
-Tries both keys of each LUKS volume and the backup of its header, as their loss would need it, and
-notes in the records who did and when. Changes nothing on hosts, and stops nothing.
+pyinfra INVENTORY deploys/try_keys.py
+
+Tests each volume's machine key, recovery key and header backup, and records who did so and when in
+custody_records_dir. Changes nothing on the hosts and stops no service. See
+`strongbox help custody`.
 """
 
 from strongbox.deploys import try_keys

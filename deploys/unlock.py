@@ -1,10 +1,10 @@
-"""After a reboot: opens and mounts volumes whose keys custody holds, then starts what is down.
+"""Unlock and mount the volumes after a reboot, then start the services that are down.
 
 pyinfra INVENTORY deploys/unlock.py
 
-Changes nothing else, and formats nothing. Keys travel on the standard input of the command that
-opens the volume; none rests on the host. A machine that does not come back must not keep the others
-closed: --data volumes_without=HOST leaves it out.
+Changes nothing else and formats nothing. Keys are passed on stdin and are not stored unwrapped on
+the host. --data volumes_without=HOST skips a host that does not come back. See
+`strongbox help volumes`.
 """
 
 from strongbox.deploys import unlock

@@ -1,7 +1,9 @@
-"""Proves each claim from the hosts and from the wire: pyinfra INVENTORY deploys/verify.py
+"""Run the security checks on the hosts and over the network, and write a report.
 
-Changes nothing and prints no secret. Exit code 0: everything holds; 2: findings; 1: something could
-not be told. With --json the report goes to standard output. See `strongbox help verify`.
+pyinfra INVENTORY deploys/verify.py
+
+Does not change the cluster. Exit code 0: all checks passed; 2: findings; 1: something could not be
+checked. --json prints the report to standard output. See `strongbox help verify`.
 """
 
 from strongbox.deploys import verify

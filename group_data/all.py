@@ -1,8 +1,11 @@
-"""Settings of every host: `strongbox help settings`. Only references to secrets stand here."""
+"""Settings for all hosts: see `strongbox help settings`.
+
+Never put a secret here. Name the file or command that supplies it instead.
+"""
 
 tls_authority_dir = "ca"
 tls_key_type = "ec-p256"
 tls_store_type = "pem"
 
-# pyinfra's own default would believe whoever answers first in a host's place.
+# Refuse unknown SSH host keys. By default pyinfra trusts a key on first use.
 ssh_strict_host_key_checking = "yes"

@@ -1,4 +1,4 @@
-"""Settings of the embedded lab (inventories/lab.py)."""
+"""Settings for the local lab (inventories/lab.py)."""
 
 import os as _os
 
@@ -9,7 +9,7 @@ _lab = _state.current()
 try:
     _lab.plan()
 except (_state.LabError, PermissionError):
-    # pyinfra reads this file for every inventory: the lab's own refuses it, the others do without.
+    # pyinfra loads this file for every inventory. Only inventories/lab.py reports the error.
     _lab = _state.Lab("none")
 
 common_cluster = "lab"
@@ -20,7 +20,7 @@ if _lab.recipient:
     custody_recipients = [_lab.recipient]
 custody_identity_file = str(_lab.identity)
 custody_records_dir = str(_lab.records)
-# Controllers take ZooKeeper's place from Kafka 4 on.
+# Kafka 4 uses KRaft controllers instead of ZooKeeper.
 _roles = {_host.role for _host in _lab.hosts()}
 _has_zookeeper = "zookeepers" in _roles or "controllers" not in _roles
 _release = "3.9.2" if _has_zookeeper else "4.4.0"
@@ -37,17 +37,17 @@ connect_jvm_options = _classes.java_options(_lab, "kafka-connect")
 evidence_allow_crashes = True
 metrics_port = 9100
 
-# All hosts start at the same moment on the processors of one machine, which may have other work. A
-# slower one is given more time, by how long the hosts' first boot took.
+# All hosts start at once and share one machine's CPUs, so timeouts scale with the number of hosts
+# and with the duration of their first boot (pace).
 _count = max(3, len(_lab.hosts()))
 zookeeper_start_timeout_s = min(3600, int(100 * _count * _lab.pace))
 controller_start_timeout_s = zookeeper_start_timeout_s
 connect_start_timeout_s = zookeeper_start_timeout_s
 kafka_start_timeout_s = min(86_400, int(100 * _count * _lab.pace))
-# Sessions bear half the speed, and longer ones make an outage longer.
+# Default sessions tolerate a machine half as fast. Longer ones would prolong a failover.
 zookeeper_tick_time_ms = min(10_000, max(2000, int(1000 * _lab.pace)))
 zookeeper_init_limit = 60
-# Kafka would fill a third of the small heap with it at each start.
+# The default buffer would take a third of the small heap at each start.
 kafka_config = {"log.cleaner.dedupe.buffer.size": 8 << 20}
 if _has_zookeeper:
     kafka_config |= {

@@ -1,12 +1,12 @@
-"""Settings that all hosts of inventories/onprem.py share."""
+"""Settings for all hosts in inventories/onprem.py."""
 
 common_cluster = "payments"
 
-# Apache's archive, with the .sha512 file that lies beside it there. With ZooKeeper take 3.9.2, and
-# name it as `zookeeper_archive` too.
+# The Apache Kafka archive; put its .sha512 file next to it. For ZooKeeper, use Kafka 3.9.2 and set
+# `zookeeper_archive` to the same file.
 kafka_archive = "dist/kafka_2.13-4.4.0.tgz"
 
-# Who can unlock the volumes: `strongbox custody init` prints two settings to put here.
+# Key management for the volumes: add the two settings that `strongbox custody init` prints.
 
-# The passphrase of the authorities' keys is taken from STRONGBOX_CA_PASSPHRASE, or from a file
-# (tls_passphrase_file) or a command (tls_passphrase_command) that is named here.
+# The passphrase of the CA keys is read from STRONGBOX_CA_PASSPHRASE, unless you set
+# tls_passphrase_file or tls_passphrase_command here.

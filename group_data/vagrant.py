@@ -1,4 +1,4 @@
-"""Settings of the machines under Vagrant (inventories/vagrant.py)."""
+"""Settings for the Vagrant machines (inventories/vagrant.py)."""
 
 import os as _os
 
@@ -20,6 +20,6 @@ zookeeper_archive = str(_state.PROJECT / ".lab" / "dist" / "kafka_2.13-3.9.2.tgz
 kafka_archive = zookeeper_archive
 zookeeper_heap = "128m"
 kafka_heap = "384m"
-# An emulated processor takes its time to start a Java runtime.
+# The JVM starts slowly on an emulated CPU.
 zookeeper_start_timeout_s = 600
 kafka_start_timeout_s = 600

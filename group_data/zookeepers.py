@@ -1,4 +1,4 @@
-"""Settings of every ZooKeeper server."""
+"""Settings for all ZooKeeper servers."""
 
 zookeeper_snap_retain_count = 3
 zookeeper_purge_interval_hours = 1

@@ -1,7 +1,7 @@
-"""A cluster on AWS, its hosts found by tags: pyinfra inventories/aws.py deploys/site.py
+"""Inventory of EC2 instances, discovered by tags: pyinfra inventories/aws.py deploys/site.py
 
-A worked example to copy: STRONGBOX_CLUSTER and AWS_REGION choose the cluster; credentials are those
-of boto3 (AWS_PROFILE, or the role of the instance this runs on). See `strongbox help aws`.
+Adapt this example. STRONGBOX_CLUSTER and AWS_REGION select the cluster. Credentials come from boto3
+(AWS_PROFILE, or the role of the instance that runs this). See `strongbox help aws`.
 """
 
 import os as _os
@@ -12,21 +12,21 @@ from strongbox.roles.ebs.model import Place as _Place
 
 _CLUSTER = _os.environ.get("STRONGBOX_CLUSTER", "payments")
 _REGION = _os.environ.get("AWS_REGION", "eu-central-1")
-# Sizes in GiB, by the volumes' names. A broker's data lies on all but `main`.
+# Volume sizes in GiB. A broker stores its partitions on the volumes other than `main`.
 _VOLUMES = {
     "controller": {"main": 50},
     "zookeeper": {"main": 50},
     "broker": {"main": 50, "data1": 500},
     "worker": {"main": 50},
 }
-# Kafka tells brokers and controllers by one number, and workers by none.
+# The ID setting and offset of each role. Brokers and controllers share one ID space.
 _NUMBERED = {
     "controller": ("controller_id", 1000),
     "zookeeper": ("zookeeper_id", 0),
     "broker": ("kafka_broker_id", 0),
 }
 
-# Nothing is ever changed while an inventory is read.
+# A read-only client: loading the inventory must not change anything.
 _aws = _Aws(_REGION, dry=True)
 _account, _partition = _aws.identity()
 _found = _discover.discover(_aws, _CLUSTER)

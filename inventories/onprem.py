@@ -1,14 +1,14 @@
-"""A cluster on hosts of your own: pyinfra inventories/onprem.py deploys/site.py
+"""Inventory of a cluster on your own hosts: pyinfra inventories/onprem.py deploys/site.py
 
-The hosts are examples: put in your own. Here stands what differs between them: how SSH reaches
-them, their names and addresses, and their disks. What they share is in group_data/onprem.py.
+Replace the example hosts with yours. This file has the settings that differ between hosts: SSH
+access, names, addresses and disks. Shared settings are in group_data/onprem.py.
 """
 
 _DOMAIN = "kafka.example.com"
 
 
 def _disk(link: str, gib: int) -> dict[str, object]:
-    """A disk by a name that stays the same after a reboot: ls -l /dev/disk/by-id"""
+    """Declare a disk by its stable name (ls -l /dev/disk/by-id) and its size, within 10%."""
     return {"device": f"/dev/disk/by-id/{link}", "min_gib": gib * 0.9, "max_gib": gib * 1.1}
 
 
@@ -17,7 +17,7 @@ def _host(name: str, address: str, **settings: object) -> tuple[str, dict[str, o
         name,
         {
             "ssh_hostname": address,
-            "ssh_user": "deploy",  # may use sudo without a password
+            "ssh_user": "deploy",  # needs passwordless sudo
             "common_hostname": f"{name}.{_DOMAIN}",
             "common_addresses": [address],
             **settings,
@@ -27,12 +27,13 @@ def _host(name: str, address: str, **settings: object) -> tuple[str, dict[str, o
 
 def _controller(number: int, address: str, main: str) -> tuple[str, dict[str, object]]:
     layout = {"main": _disk(main, gib=100)}
-    # For Kafka 3.9 with ZooKeeper: zookeeper_id=number, and `zookeepers` for `controllers` below.
+    # For Kafka 3.9 with ZooKeeper, pass zookeeper_id=number instead of controller_id, and rename
+    # the list `controllers` below to `zookeepers`.
     return _host(f"controller{number}", address, controller_id=1000 + number, volumes_layout=layout)
 
 
 def _broker(number: int, address: str, main: str, data: str) -> tuple[str, dict[str, object]]:
-    # With disks beside `main` a broker keeps its data on those. Declare them before the first run.
+    # Partitions are stored on the volumes other than `main`. Declare them before the first run.
     layout = {"main": _disk(main, gib=100), "data1": _disk(data, gib=1000)}
     return _host(f"kafka{number}", address, kafka_broker_id=number, volumes_layout=layout)
 
