@@ -81,7 +81,7 @@ def test_round_trip_with_an_intermediate(cluster: Cluster, outside: Path, tmp_pa
         path.with_suffix(".crt").write_bytes(pem(certificate, ISSUING.certificate))
     held = cluster.pyinfra("-y", *EXTERNAL)
     assert held.returncode == 0, held.stderr[-3000:]
-    assert "strongbox client -i INVENTORY --renew demo" in held.stdout + held.stderr
+    assert f"strongbox client -i {INVENTORY} --renew demo" in held.stdout + held.stderr
     assert {broker: shown(cluster, broker) for broker in cluster.brokers} == before
     renew_applications(cluster, tmp_path)
 

@@ -259,10 +259,14 @@ def test_a_broker_whose_disk_is_full_is_not_started_to_fill_it_again(cluster: Cl
         until(lambda: cluster.ssh("kafka1", ended) != "0\n", "a broker that ended")
         # As the manual says, while the others still have all of it.
         cluster.ssh("kafka1", f"systemctl stop kafka; rm -r {root}/data/bills-0")
+        last_start = "systemctl show -P ExecMainStartTimestampMonotonic kafka"
+        before = cluster.ssh("kafka1", last_start)
         output = said(cluster.pyinfra("-y", deploy=UNLOCK))
         assert "kafka1: Kafka cannot get in step, as its disk has too little room" in output
         assert "most of it of bills" in output
-        assert cluster.active("kafka1") == "inactive"
+        # It counts as failed if it was in the middle of a crash when it was stopped.
+        assert cluster.active("kafka1") in ("inactive", "failed")
+        assert cluster.ssh("kafka1", last_start) == before
         cluster.kafka("topics", "--delete", "--topic", "bills", host="kafka2")
         assert cluster.pyinfra("-y", deploy=UNLOCK).returncode == 0
     finally:

@@ -299,7 +299,9 @@ def test_each_reads_the_others_and_refuses_what_is_forged(
     applications.done("produce", topics[0], f"late c1 {canary}")
     hears(worker, f"late c1 {canary} c1 {canary}-customer\n", sink=sink)  # from a restored store
     clear = f"CANARY-{uuid.uuid4().hex}"
-    clients.exchange(cluster, f"clear-{uuid.uuid4().hex[:8]}", clear)
+    # The control for the search of memory is the topic's name, which every broker keeps there. The
+    # buffers that held the message itself may have been reused by then.
+    clients.exchange(cluster, clear, clear)
     held.by_no_broker(canary, clear, cluster)
 
 
