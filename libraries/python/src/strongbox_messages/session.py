@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from hashlib import sha256
 
-from cryptography.exceptions import InvalidSignature
+from cryptography.exceptions import InvalidSignature, UnsupportedAlgorithm
 from cryptography.hazmat.primitives import constant_time, hashes
 from cryptography.hazmat.primitives.asymmetric import ec
 from cryptography.hazmat.primitives.asymmetric.utils import (
@@ -25,8 +25,17 @@ def begin(head: Head, data_key: bytes, signer: ec.EllipticCurvePrivateKey) -> tu
     """A new session: all bytes before the nonce, and the cipher of its records."""
     bound = head.pack()
     message_key, commitment = _derive(data_key, head.salt, bound)
-    r, s = decode_dss_signature(signer.sign(bound + commitment, _SIGNED_WITH))
+    r, s = decode_dss_signature(signer.sign(bound + commitment, _signing()))
     return bound + commitment + r.to_bytes(32, "big") + s.to_bytes(32, "big"), AESGCM(message_key)
+
+
+def _signing() -> ec.ECDSA:
+    """RFC 6979, whose nonce needs no random generator: a snapshot also restores OpenSSL's."""
+    try:
+        return ec.ECDSA(hashes.SHA256(), deterministic_signing=True)
+    except UnsupportedAlgorithm:
+        # In FIPS mode, or before OpenSSL 3.2. OpenSSL hashes key and message into its nonce.
+        return _SIGNED_WITH
 
 
 def signed_by(parsed: Parsed, writer: ec.EllipticCurvePublicKey) -> bool:

@@ -41,7 +41,7 @@ public final class NewSigningKey {
      */
     public static String create(Path file) throws IOException, GeneralSecurityException {
         KeyPairGenerator generator = KeyPairGenerator.getInstance("EC");
-        generator.initialize(new ECGenParameterSpec("secp256r1"));
+        generator.initialize(new ECGenParameterSpec("secp256r1"), HedgedRandom.fresh());
         KeyPair pair = generator.generateKeyPair();
         String body =
                 Base64.getMimeEncoder(64, new byte[] {'\n'})

@@ -7,6 +7,7 @@ import org.slf4j.LoggerFactory;
 import strongbox.messages.custody.Custodian;
 import strongbox.messages.custody.DataKey;
 import strongbox.messages.custody.NotServed;
+import strongbox.messages.custody.SystemRandom;
 import strongbox.messages.custody.WrappedKey;
 
 /**

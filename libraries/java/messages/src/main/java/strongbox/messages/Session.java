@@ -14,6 +14,7 @@ import javax.crypto.Cipher;
 import javax.crypto.Mac;
 import javax.crypto.spec.GCMParameterSpec;
 import javax.crypto.spec.SecretKeySpec;
+import strongbox.messages.custody.SystemRandom;
 
 /** What encrypts and decrypts the records with one head (docs/message-format.md). */
 final class Session {
@@ -40,7 +41,7 @@ final class Session {
         byte[] signed = joined(bound, Arrays.copyOfRange(derived, 32, 64));
         try {
             Signature signature = Signature.getInstance(SIGNED_WITH);
-            signature.initSign(signer);
+            signature.initSign(signer, HedgedRandom.forSignature(signer, signed));
             signature.update(signed);
             return new Session(joined(signed, signature.sign()), Arrays.copyOf(derived, 32));
         } catch (GeneralSecurityException e) {

@@ -13,6 +13,7 @@ import strongbox.messages.custody.Custodian;
 import strongbox.messages.custody.DataKey;
 import strongbox.messages.custody.NotServed;
 import strongbox.messages.custody.NotServed.Meaning;
+import strongbox.messages.custody.SystemRandom;
 import strongbox.messages.custody.WrappedKey;
 
 /**

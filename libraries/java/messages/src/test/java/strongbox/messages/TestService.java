@@ -7,6 +7,7 @@ import java.util.function.Supplier;
 import strongbox.messages.custody.Custodian;
 import strongbox.messages.custody.DataKey;
 import strongbox.messages.custody.NotServed;
+import strongbox.messages.custody.SystemRandom;
 import strongbox.messages.custody.WrappedKey;
 
 /** A key service whose answers a test chooses; it keeps what it wrapped. */

@@ -3,19 +3,18 @@ package strongbox.messages.age;
 import static java.nio.charset.StandardCharsets.US_ASCII;
 
 import com.exceptionfactory.jagged.RecipientStanzaReader;
-import com.exceptionfactory.jagged.RecipientStanzaWriter;
 import com.exceptionfactory.jagged.UnsupportedRecipientStanzaException;
 import java.io.IOException;
 import java.math.BigInteger;
 import java.security.GeneralSecurityException;
 import java.security.MessageDigest;
-import java.security.SecureRandom;
 import java.util.List;
 import java.util.Map;
 import java.util.TreeSet;
 import strongbox.messages.custody.Custodian;
 import strongbox.messages.custody.DataKey;
 import strongbox.messages.custody.NotServed;
+import strongbox.messages.custody.SystemRandom;
 import strongbox.messages.custody.WrappedKey;
 
 /**
@@ -23,16 +22,14 @@ import strongbox.messages.custody.WrappedKey;
  * thread at a time, as Jagged does not say whether more may use its keys.
  */
 final class Age implements Custodian {
-    private static final SecureRandom RANDOM = new SecureRandom();
-
     /** Whoever may read. */
     static final class Recipients {
         final String version;
-        final List<RecipientStanzaWriter> writers;
+        final List<byte[]> publicKeys;
 
-        Recipients(List<String> texts, List<RecipientStanzaWriter> writers) {
+        Recipients(List<String> texts, List<byte[]> publicKeys) {
             this.version = version(texts);
-            this.writers = writers;
+            this.publicKeys = publicKeys;
         }
 
         /** Tells sets of recipients apart, in any order and however often each is listed. */
@@ -58,11 +55,10 @@ final class Age implements Custodian {
     @Override
     public synchronized DataKey newKey(String keyId, String domain, String topic) {
         Recipients readers = recipients.get(keyId);
-        byte[] key = new byte[DataKey.LENGTH];
-        RANDOM.nextBytes(key);
+        byte[] key = SystemRandom.unbuffered(DataKey.LENGTH);
         try {
-            return new DataKey(key, readers.version, AgeFile.seal(key, readers.writers));
-        } catch (GeneralSecurityException | IOException e) {
+            return new DataKey(key, readers.version, AgeSealer.seal(key, readers.publicKeys));
+        } catch (GeneralSecurityException e) {
             throw new IllegalStateException("Java's cryptography fails", e);
         }
     }

@@ -3,9 +3,7 @@ package strongbox.messages.age;
 import static java.nio.charset.StandardCharsets.US_ASCII;
 
 import com.exceptionfactory.jagged.RecipientStanzaReader;
-import com.exceptionfactory.jagged.RecipientStanzaWriter;
 import com.exceptionfactory.jagged.x25519.X25519RecipientStanzaReaderFactory;
-import com.exceptionfactory.jagged.x25519.X25519RecipientStanzaWriterFactory;
 import java.nio.file.Path;
 import java.security.GeneralSecurityException;
 import java.util.ArrayList;
@@ -49,18 +47,18 @@ public final class AgeProvider implements Custodian.Provider {
 
     private static Age.Recipients of(String setting, String value) {
         List<String> texts = new ArrayList<>();
-        List<RecipientStanzaWriter> writers = new ArrayList<>();
+        List<byte[]> publicKeys = new ArrayList<>();
         for (String item : value.split(",", -1)) {
             String text = item.strip();
             try {
-                writers.add(X25519RecipientStanzaWriterFactory.newRecipientStanzaWriter(text));
+                publicKeys.add(X25519.ofRecipient(text));
             } catch (GeneralSecurityException | IllegalArgumentException e) {
                 throw new ConfigException(
                         setting + " has one that is no age recipient (age1…): copy it again");
             }
             texts.add(text);
         }
-        return new Age.Recipients(texts, writers);
+        return new Age.Recipients(texts, publicKeys);
     }
 
     private static List<RecipientStanzaReader> identities(String file) {

@@ -2,13 +2,12 @@ package strongbox.messages.age;
 
 import static java.nio.charset.StandardCharsets.US_ASCII;
 
-import com.exceptionfactory.jagged.x25519.X25519KeyPairGenerator;
 import java.io.IOException;
 import java.nio.file.FileAlreadyExistsException;
 import java.nio.file.Path;
 import java.security.GeneralSecurityException;
-import java.security.KeyPair;
 import strongbox.messages.custody.NewSecretFile;
+import strongbox.messages.custody.SystemRandom;
 
 /** Makes a reader's identity. */
 public final class NewIdentity {
@@ -36,9 +35,9 @@ public final class NewIdentity {
     }
 
     public static String create(Path file) throws IOException, GeneralSecurityException {
-        KeyPair pair = new X25519KeyPairGenerator().generateKeyPair();
-        String recipient = pair.getPublic().toString();
-        String text = "# public key: " + recipient + "\n" + pair.getPrivate() + "\n";
+        byte[] key = SystemRandom.unbuffered(X25519.LENGTH);
+        String recipient = X25519.recipient(key);
+        String text = "# public key: " + recipient + "\n" + X25519.identity(key) + "\n";
         NewSecretFile.create(file, text.getBytes(US_ASCII));
         return recipient;
     }

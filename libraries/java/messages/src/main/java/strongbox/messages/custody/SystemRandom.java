@@ -1,15 +1,19 @@
-package strongbox.messages;
+package strongbox.messages.custody;
 
 import java.security.NoSuchAlgorithmException;
 import java.security.SecureRandom;
 
 /** Random bytes of the operating system, where Java offers them. */
-final class SystemRandom {
+public final class SystemRandom {
     private static final SecureRandom SOURCE = source();
 
     private SystemRandom() {}
 
-    static byte[] bytes(int count) {
+    /**
+     * Bytes from Java's buffer, which a snapshot copies. Only for the nonces of records: a restored
+     * process begins a new session, and so has another key for them.
+     */
+    public static byte[] bytes(int count) {
         byte[] bytes = new byte[count];
         SOURCE.nextBytes(bytes);
         return bytes;
@@ -19,7 +23,7 @@ final class SystemRandom {
      * Bytes that no other process has, even when both were restored from one snapshot: Java keeps
      * some of those above for a moment, and none of these.
      */
-    static byte[] unbuffered(int count) {
+    public static byte[] unbuffered(int count) {
         return SOURCE.generateSeed(count);
     }
 
