@@ -9,14 +9,15 @@ from __future__ import annotations
 
 import base64
 import hashlib
+import hmac
 import json
 from dataclasses import dataclass, field, replace
 from pathlib import Path
 
 from cryptography.hazmat.primitives import hashes
-from cryptography.hazmat.primitives.asymmetric import ec
+from cryptography.hazmat.primitives.asymmetric import ec, x25519
 from cryptography.hazmat.primitives.asymmetric.utils import decode_dss_signature
-from cryptography.hazmat.primitives.ciphers.aead import AESGCM
+from cryptography.hazmat.primitives.ciphers.aead import AESGCM, ChaCha20Poly1305
 from cryptography.hazmat.primitives.kdf.hkdf import HKDF
 from cryptography.hazmat.primitives.serialization import (
     Encoding,
@@ -210,6 +211,166 @@ REFUSED: dict[str, tuple[str, bytes]] = {
 }
 
 
+def _base64(data: bytes) -> bytes:
+    return base64.b64encode(data).rstrip(b"=")
+
+
+def _hkdf(key: bytes, salt: bytes, info: bytes) -> bytes:
+    return HKDF(hashes.SHA256(), 32, salt, info).derive(key)
+
+
+def _recipient_key(text: str) -> bytes:
+    """The X25519 key in a Bech32 recipient; its checksum is not checked."""
+    bits = "".join(f"{'qpzry9x8gf2tvdw0s3jn54khce6mua7l'.index(c):05b}" for c in text[4:-6])
+    return int(bits[:256], 2).to_bytes(32, "big")
+
+
+def _stanza(arguments: bytes, body: bytes) -> bytes:
+    text = _base64(body)
+    lines = [text[at : at + 64] for at in range(0, len(text) + 1, 64)]
+    return b"\n".join([b"-> " + arguments, *lines, b""])
+
+
+def _x25519_stanza(recipient: bytes) -> bytes:
+    ephemeral = x25519.X25519PrivateKey.from_private_bytes(b"\x50" * 32)
+    share = ephemeral.public_key().public_bytes_raw()
+    secret = ephemeral.exchange(x25519.X25519PublicKey.from_public_bytes(recipient))
+    key = _hkdf(secret, share + recipient, b"age-encryption.org/v1/X25519")
+    body = ChaCha20Poly1305(key).encrypt(bytes(12), _FILE_KEY, None)
+    return _stanza(b"X25519 " + _base64(share), body)
+
+
+def _age_file(*stanzas: bytes, content: bytes = DATA_KEY) -> bytes:
+    """An age file whose header MAC and payload are right, whatever its stanzas are."""
+    header = b"age-encryption.org/v1\n" + b"".join(stanzas) + b"---"
+    mac = hmac.digest(_hkdf(_FILE_KEY, b"", b"header"), header, "sha256")
+    nonce = b"\x60" * 16
+    cipher = ChaCha20Poly1305(_hkdf(_FILE_KEY, nonce, b"payload"))
+    payload = cipher.encrypt(bytes(11) + b"\x01", content, None)
+    return header + b" " + _base64(mac) + b"\n" + nonce + payload
+
+
+_FILE_KEY = b"\x40" * 16
+_ours = _x25519_stanza(_recipient_key(AGE_RECIPIENT))
+_theirs = _x25519_stanza(b"\x09" + bytes(31))
+_share, _body = _ours.split()[2], bytes(32)
+_file = _age_file(_ours)
+# What a reader with AGE_IDENTITY makes of each: it opens, waits (denied) or refuses (damaged).
+AGE_FILES: dict[str, tuple[str, bytes]] = {
+    "as pyrage writes it": ("opens", AGE_FILE),
+    "one recipient": ("opens", _file),
+    "second of two recipients": ("opens", _age_file(_theirs, _ours)),
+    **{
+        f"unknown stanza with a body of {length} bytes": (
+            "opens",
+            _age_file(_ours, _stanza(b"x-grease a b", bytes(length))),
+        )
+        for length in (0, 1, 47, 48, 49, 96)
+    },
+    "for another recipient": ("denied", _age_file(_theirs)),
+    "for a recipient of another type": ("denied", _age_file(_stanza(b"ssh-rsa a", _body))),
+    "stanza changed into another's": ("denied", _age_file(_stanza(b"X25519 " + _share, _body))),
+    "no age file": ("damaged", b"x"),
+    "version 2": ("damaged", _file.replace(b"/v1\n", b"/v2\n")),
+    "no stanza": ("damaged", _age_file()),
+    "stanza without a type": ("damaged", _age_file(_stanza(b"", _body))),
+    "control character in a type": ("damaged", _age_file(_ours.replace(b"X2", b"\x182", 1))),
+    "blank after the arguments": ("damaged", _age_file(_ours.replace(b"\n", b" \n", 1))),
+    "no share": ("damaged", _age_file(_stanza(b"X25519", _body))),
+    "share too short": ("damaged", _age_file(_stanza(b"X25519 " + _share[1:], _body))),
+    "share that is no base64": ("damaged", _age_file(_stanza(b"X25519 !" + _share[1:], _body))),
+    "share with spare bits set": ("damaged", _age_file(_ours.replace(_share, _share[:-1] + b"B"))),
+    "share of low order": ("damaged", _age_file(_stanza(b"X25519 " + _base64(bytes(32)), _body))),
+    "two arguments": ("damaged", _age_file(_stanza(b"X25519 " + _share + b" a", _body))),
+    "body too short": ("damaged", _age_file(_stanza(b"X25519 " + _share, _body[1:]))),
+    "body with spare bits set": ("damaged", _age_file(_theirs, b"-> x-grease\nAB\n")),
+    "body without its last line": ("damaged", _age_file(_theirs, b"-> x\n" + b"A" * 64 + b"\n")),
+    "malformed stanza before ours": ("damaged", _age_file(_stanza(b"X25519", _body), _ours)),
+    "malformed stanza after ours": ("damaged", _age_file(_ours, _stanza(b"X25519", _body))),
+    "passphrase": ("damaged", _age_file(_stanza(b"scrypt " + _base64(bytes(16)) + b" 1", _body))),
+    "header MAC wrong": ("damaged", _file.replace(_ours, _ours + _theirs)),
+    "payload changed": ("damaged", _changed(_file, len(_file) - 1)),
+    "payload cut short": ("damaged", _file[:-1]),
+    "payload cut short, for another recipient": ("damaged", _age_file(_theirs)[:-1]),
+    "byte after the payload": ("damaged", _file + b"\x00"),
+    "data key of 33 bytes": ("damaged", _age_file(_ours, content=bytes(33))),
+}
+
+
+def _declarations() -> list[dict[str, object]]:
+    """Settings with overlapping names, and what they mean for a topic.
+
+    ``key`` is the one that a writer takes, or null when it must not write. ``clear`` and ``signed``
+    say what a reader does with clear text and with a record of payments: it takes it, refuses it
+    with a reason, or stops as it must not read the topic. ``headers`` are those that it passes on.
+    """
+    payments, billing = f"payments:{_public(PAYMENTS)}", f"billing:{_public(BILLING)}"
+    own, far = "vault:transit/own", "9999-12-31"
+    shop = {
+        "keys.shop-*": "vault:transit/shop",
+        "writers.shop-*": payments,
+        "clear.until.shop-*": far,
+    }
+    cards = {"keys.shop-cards": own, "writers.shop-cards": payments}
+    by_pattern = {"key": "vault:transit/shop", "clear": "taken", "signed": "taken", "headers": []}
+    strict = {"key": own, "clear": "clear"}
+    unread = {"clear": "stops", "signed": "stops"}
+    cases: dict[str, tuple[dict[str, str], dict[str, object]]] = {
+        "pattern alone": (shop, {}),
+        "own declaration": (shop | cards, strict),
+        "longer pattern": (shop | {"keys.shop-c*": own, "writers.shop-c*": payments}, strict),
+        "own keys, the pattern's writers": (shop | {"keys.shop-cards": own}, strict),
+        "own writers, the pattern's keys": (
+            shop | {"writers.shop-cards": billing},
+            {"clear": "clear", "signed": "writer"},
+        ),
+        "own date": (shop | cards | {"clear.until.shop-cards": far}, {"key": own}),
+        "own date that is over": (
+            shop | {"clear.until.shop-cards": "1970-01-01"},
+            {"clear": "clear"},
+        ),
+        "own date alone": (
+            shop | {"clear.until.shop-*": "1970-01-01", "clear.until.shop-cards": far},
+            {},
+        ),
+        "pattern that has no writers": (
+            {
+                "keys.shop-*": shop["keys.shop-*"],
+                "clear.until.shop-*": far,
+                "writers.shop-cards": payments,
+            },
+            {},
+        ),
+        "excluded": (shop | {"keys.shop-cards": "none"}, {"key": None, **unread}),
+        "excluded by a longer pattern": (shop | {"keys.shop-c*": "none"}, {"key": None, **unread}),
+        "declared within what is excluded": (shop | {"keys.shop-c*": "none"} | cards, strict),
+        "written, not read": (
+            shop | cards | {"writers.shop-cards": "none"},
+            {"key": own, **unread},
+        ),
+        "headers of the pattern": (shop | {"headers.shop-*": "kind"}, {"headers": ["kind"]}),
+        "headers of another declaration": (shop | cards | {"headers.shop-*": "kind"}, strict),
+        "headers of all topics": (
+            shop | cards | {"headers": "kind"},
+            {**strict, "headers": ["kind"]},
+        ),
+        "own headers": (
+            shop | {"headers": "kind", "headers.shop-cards": "tenant"},
+            {"headers": ["tenant"]},
+        ),
+    }
+    return [
+        {
+            "name": name,
+            "settings": {f"strongbox.{setting}": value for setting, value in settings.items()},
+            "topic": "shop-cards",
+            **by_pattern,
+            **differs,
+        }
+        for name, (settings, differs) in cases.items()
+    ]
+
+
 def _public(key: ec.EllipticCurvePrivateKey) -> str:
     data = key.public_key().public_bytes(Encoding.DER, PublicFormat.SubjectPublicKeyInfo)
     return base64.b64encode(data).decode()
@@ -264,6 +425,11 @@ def vectors() -> dict[str, object]:
                 "value": replace(GOOD, topic=b"source.orders").value().hex(),
             }
         ],
+        "age_files": [
+            {"name": name, "result": result, "file": file.hex()}
+            for name, (result, file) in AGE_FILES.items()
+        ],
+        "declarations": _declarations(),
     }
 
 

@@ -92,6 +92,14 @@ def test_bound_to_domain_and_topic(endpoint: str, arn: str) -> None:
             kms.unwrap(other)
 
 
+def test_wrapped_key_that_is_too_long_for_kms_is_damaged(scripted: Scripted) -> None:
+    scripted.answer = 400, {"__type": "ValidationException"}
+    with pytest.raises(Denied):
+        scripted.kms.unwrap(_head(ARN, bytes(6144)))
+    with pytest.raises(Closed, match="not made by it"):
+        scripted.kms.unwrap(_head(ARN, bytes(6145)))
+
+
 def test_no_data_key_in_logs(endpoint: str, arn: str, caplog: pytest.LogCaptureFixture) -> None:
     caplog.set_level(logging.DEBUG)
     kms = AwsKms(endpoint)

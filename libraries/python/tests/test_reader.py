@@ -42,8 +42,20 @@ def test_denied_reader_logs_how_to_have_records_refused(
     waiting_on(Reader(properties), clock).decrypt(value, "orders")
     assert caplog.messages[0] == (
         "topic orders: waits for its key service: no such key; only to give up its records, take "
-        "the key out of strongbox.keys and restart"
+        "the key out of strongbox.keys and restart; to give up only this session, add "
+        f"{value[7:23].hex()} to strongbox.skip.sessions and restart"
     )
+
+
+def test_one_session_is_skipped_and_others_of_its_key_are_read(
+    service: Service, properties: Properties
+) -> None:
+    skipped, other = _records(properties, 2)
+    reader = Reader({**properties, "strongbox.skip.sessions": f"{'0' * 32}, {skipped[7:23].hex()}"})
+    with pytest.raises(Refused, match=r"refused \(skipped\): session [0-9a-f]{32} is in"):
+        reader.decrypt(skipped, "orders")
+    assert service.opened == 0
+    assert reader.decrypt(other, "orders") == b"hello"
 
 
 def test_key_that_is_enabled_again_a_moment_ago(

@@ -109,6 +109,7 @@ def test_bound_to_domain_topic_and_version(place: Place) -> None:
         replace(head, key_version="2"),
         replace(head, wrapped=bytes(60)),
         replace(head, wrapped=b"x"),
+        *(replace(head, key_version=text) for text in ("", "x", "-1", "+1", '1"', "1\\", "9" * 19)),
     ):
         with pytest.raises(Closed, match="not made by it for this domain and topic"):
             vault.unwrap(other)

@@ -8,11 +8,15 @@ from pathlib import Path
 from typing import Any
 
 import pytest
+from confluent_kafka.serialization import MessageField, SerializationContext
+from conftest import Properties, Service
+from cryptography.hazmat.primitives.asymmetric import ec
+from cryptography.hazmat.primitives.serialization import load_pem_private_key
 
-from strongbox_messages import Reader, Refused, session
+from strongbox_messages import Reader, Refused, SettingsError, Writer, session
 from strongbox_messages.custody import build
 from strongbox_messages.custody.age import Age
-from strongbox_messages.custody.protocol import Closed, Custodian, DataKey
+from strongbox_messages.custody.protocol import Closed, Custodian, DataKey, Denied
 from strongbox_messages.head import Head, parse, split
 
 FOLDER = Path(__file__).parents[2] / "vectors"
@@ -74,6 +78,64 @@ def test_writes_the_same_bytes_as_the_vectors_but_for_the_signature() -> None:
             bytes.fromhex(vector["nonce"]), bytes.fromhex(vector["message"]), None
         )
         assert value.endswith(sealed)
+
+
+def test_signature_depends_on_no_random_generator() -> None:
+    """So a generator that a snapshot restored cannot repeat an ECDSA nonce."""
+    vector = VECTORS["taken"][0]
+    head = split(bytes.fromhex(vector["value"]))
+    signer = load_pem_private_key(VECTORS["writers_key"].encode(), None)
+    assert isinstance(signer, ec.EllipticCurvePrivateKey)
+    assert session.begin(parse(head).head, bytes.fromhex(vector["data_key"]), signer)[0] == head
+
+
+@pytest.mark.parametrize("vector", VECTORS["age_files"], ids=lambda vector: vector["name"])
+def test_age_files(vector: dict[str, str], tmp_path: Path) -> None:
+    identity = tmp_path / "identity"
+    identity.write_text(VECTORS["age"]["identity"])
+    identity.chmod(0o600)
+    head = Head(b"", "production", "orders", "", "age", "set", "", bytes.fromhex(vector["file"]))
+    try:
+        result = "opens" if Age({}, identity).unwrap(head) == bytes(range(32)) else "another key"
+    except Denied:
+        result = "denied"
+    except Closed:
+        result = "damaged"
+    assert result == vector["result"]
+
+
+@pytest.mark.parametrize("vector", VECTORS["declarations"], ids=lambda vector: vector["name"])
+def test_declarations(vector: dict[str, Any], service: Service, tmp_path: Path) -> None:
+    key_file = tmp_path / "payments.pem"
+    key_file.write_text(VECTORS["writers_key"])
+    key_file.chmod(0o600)
+    topic = vector["topic"]
+    payments: Properties = {
+        "strongbox.domain": "production",
+        "strongbox.writer": "payments",
+        "strongbox.writer.key.file": str(key_file),
+    }
+    writer, reader = Writer(payments | vector["settings"]), Reader(payments | vector["settings"])
+    if vector["key"] is None:
+        with pytest.raises(SettingsError, match="nothing is sent in the clear"):
+            writer.encrypt(b"hello", topic)
+        writer = Writer(payments | {f"strongbox.keys.{topic}": "vault:transit/shop"})
+    value = writer.encrypt(b"hello", topic)
+    assert vector["key"] in (None, f"vault:{parse(split(value)).head.key_id}")
+
+    def outcome(value: bytes) -> str:
+        try:
+            return "taken" if reader.decrypt(value, topic) == b"hello" else "changed"
+        except Refused as refused:
+            return refused.reason
+        except SettingsError:
+            return "stops"
+
+    assert (outcome(b"hello"), outcome(value)) == (vector["clear"], vector["signed"])
+    if vector["signed"] == "taken":
+        context = SerializationContext(topic, MessageField.VALUE, [("kind", b""), ("tenant", b"")])
+        seen = reader.deserializer(lambda _, context: context.headers)(value, context)
+        assert [name for name, _ in seen] == vector["headers"]
 
 
 def test_script_makes_what_is_committed() -> None:

@@ -17,5 +17,10 @@ class ByTopic(dict[str, _Value]):
     """
 
     def of(self, topic: str) -> _Value | None:
+        name = self.closest(topic)
+        return None if name is None else self[name]
+
+    def closest(self, topic: str) -> str | None:
+        """The name that wins for a topic, or for all topics of a pattern."""
         names = (topic[:end] + ALL for end in range(len(topic), 0, -1))
-        return next((self[name] for name in (topic, *names) if name in self), None)
+        return next((name for name in (topic, *names) if name in self), None)

@@ -3,8 +3,8 @@
 from __future__ import annotations
 
 import logging
-from collections.abc import Callable, Mapping, Sequence
-from datetime import date, datetime, timezone
+from collections.abc import Callable, Collection, Mapping
+from datetime import datetime, timezone
 from math import inf
 from random import uniform
 from threading import Event, RLock
@@ -12,19 +12,21 @@ from time import monotonic
 from typing import TypeVar
 
 from cryptography.exceptions import InvalidTag
-from cryptography.hazmat.primitives.asymmetric import ec
 
 from strongbox_messages import head as heads
 from strongbox_messages import session as sessions
 from strongbox_messages.custody.protocol import Custodian, Denied, NotServed
 from strongbox_messages.errors import Refused, Stopped
 from strongbox_messages.head import NONCE, TAG, Parsed
-from strongbox_messages.settings import Key
+from strongbox_messages.settings import Declaration, Key
 from strongbox_messages.value import Value
 
 OPENED, REFUSED = 4096, 1024  # heads that are remembered
 KEEP, KEEP_REFUSED = 48 * 3600.0, 300.0  # seconds for which they are
-_WAY_OUT = "; only to give up its records, take the key out of strongbox.keys and restart"
+_WAY_OUT = (
+    "; only to give up its records, take the key out of strongbox.keys and restart; to give up "
+    "only this session, add {} to strongbox.skip.sessions and restart"
+)
 _LONGEST_WAIT = 30.0  # seconds between questions to a key service that is away
 
 _Decrypt = Callable[[bytes, bytes, None], bytes]
@@ -39,6 +41,8 @@ class Inlet:
 
     :param topic: what is read, for messages.
     :param origin: what it was written for: the same, but for a mirror that renames.
+    :param declared: the settings of the origin.
+    :param skipped: salts of the sessions whose records are refused.
     :param closing: set when whoever waits shall stop.
     """
 
@@ -47,14 +51,15 @@ class Inlet:
         domain: str,
         topic: str,
         origin: str,
-        keys: Sequence[Key],
-        writers: Mapping[str, Sequence[ec.EllipticCurvePublicKey]],
-        clear_until: date | None,
+        declared: Declaration,
+        skipped: Collection[bytes],
         custodians: Mapping[str, Custodian],
         closing: Event,
     ) -> None:
         self._domain, self._topic, self._origin = domain, topic, origin
-        self._keys, self._writers, self._clear_until = frozenset(keys), writers, clear_until
+        self._keys, self._writers = frozenset(declared.keys), declared.writers
+        self._clear_until, self.headers = declared.clear_until, declared.headers
+        self._skipped = skipped
         self._custodians, self._closing = custodians, closing
         self._lock = RLock()
         self._opened: dict[bytes, _Session] = {}
@@ -110,7 +115,8 @@ class Inlet:
                 with self._lock:  # so one thread asks, and others find what it opened
                     return self._open(head)
             except NotServed as answer:
-                way_out = _WAY_OUT if isinstance(answer, Denied) else ""
+                name = heads.parse(head).head.salt.hex()
+                way_out = (_WAY_OUT if isinstance(answer, Denied) else " (session {})").format(name)
                 _log.warning(
                     "topic %s: waits for its key service: %s%s", self._topic, answer, way_out
                 )
@@ -172,6 +178,8 @@ class Inlet:
             raise Refused("writer", f"{head.writer} is not in strongbox.writers.{self._origin}")
         if not any(sessions.signed_by(parsed, key) for key in self._writers[head.writer]):
             raise Refused("signature", f"{head.writer} did not sign it with a key that we know")
+        if head.salt in self._skipped:
+            raise Refused("skipped", f"session {head.salt.hex()} is in strongbox.skip.sessions")
 
     def _ask(self, parsed: Parsed) -> _Decrypt:
         """

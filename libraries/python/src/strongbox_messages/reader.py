@@ -24,19 +24,18 @@ class Reader:
 
     def __init__(self, properties: Mapping[str, str]) -> None:
         self._settings = found = settings.parse(properties)
-        if not found.writers:
+        if not any(found.writers.values()):
             raise SettingsError("strongbox.writers.TOPIC is missing: whose messages are accepted?")
         for mirror, origin in found.renamed.items():
-            if not found.writers.of(origin):
-                raise SettingsError(
-                    f"strongbox.renamed.{mirror} = {origin}: strongbox.writers.{origin} is missing"
-                )
-        read = [topic for topic in (*found.writers, *found.keys) if found.writers.of(topic)]
-        keys = [key for topic in read for key in found.keys.of(topic) or ()]
+            if not found.declaration(origin).writers:
+                why = found.why_not("writers", origin)
+                raise SettingsError(f"strongbox.renamed.{mirror} = {origin}: {why}")
+        declared = [found.declaration(topic) for topic in (*found.writers, *found.keys)]
+        keys = [key for item in declared if item.writers for key in item.keys]
         self._custodians = build.for_reading(found, keys)
         self._closing = Event()
         self._inlets: dict[str, Inlet] = {}
-        for topic in (*found.writers, *found.renamed):
+        for topic in (*filter(found.writers.get, found.writers), *found.renamed):
             if not topic.endswith(ALL):
                 self._inlet(topic)
         forks.watch(self)
@@ -70,7 +69,7 @@ class Reader:
         ``strongbox.writers``.
 
         :param inner: another such deserializer, which makes a message of bytes. It sees those of
-            the record's headers that ``strongbox.headers`` lists.
+            the record's headers that the settings list for its topic.
         """
 
         def deserialize(value: bytes | None, context: Any) -> Any:
@@ -81,7 +80,7 @@ class Reader:
             if value is None or inner is None:
                 return value
             context = copy.copy(context)
-            context.headers = self._listed(context.headers)
+            context.headers = self._listed(context.topic, context.headers)
             return inner(value, context)
 
         return deserialize
@@ -98,22 +97,22 @@ class Reader:
     def _inlet(self, topic: str) -> Inlet:
         found = self._settings
         origin = found.renamed.get(topic, topic)
-        writers = found.writers.of(origin)
-        if not writers:
-            raise SettingsError(f"strongbox.writers.{origin} is missing")
+        declared = found.declaration(origin)
+        if not declared.writers:
+            raise SettingsError(found.why_not("writers", origin))
         made = Inlet(
             domain=found.domain,
             topic=topic,
             origin=origin,
-            keys=found.keys.of(origin) or (),
-            writers=writers,
-            clear_until=found.clear_until.of(origin),
+            declared=declared,
+            skipped=found.skipped,
             custodians=self._custodians,
             closing=self._closing,
         )
         return self._inlets.setdefault(topic, made)  # another thread may have been here
 
-    def _listed(self, headers: Any) -> Any:
+    def _listed(self, topic: str, headers: Any) -> Any:
         if isinstance(headers, Mapping):
             headers = headers.items()
-        return [(name, value) for name, value in headers or () if name in self._settings.headers]
+        listed = self._inlets[topic].headers
+        return [(name, value) for name, value in headers or () if name in listed]

@@ -13,6 +13,7 @@ from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass
 from datetime import date
 from pathlib import Path
+from typing import TypeVar
 from urllib.parse import urlsplit
 
 from cryptography.hazmat.primitives.asymmetric import ec
@@ -30,12 +31,15 @@ _SCHEMES = {
     "aws-kms": _ARN,
     "vault": re.compile(r"([A-Za-z0-9._-]+/)+[A-Za-z0-9._-]+"),
 }
+_SESSION = re.compile(r"[0-9a-f]{32}")
+_NONE = "none"  # as keys or writers: excludes topics from a pattern
 _PREFIX = "strongbox."
 _PLAIN = (
     "strongbox.domain",
     "strongbox.writer",
     "strongbox.writer.key.file",
     "strongbox.headers",
+    "strongbox.skip.sessions",
     "strongbox.age.identity.file",
     "strongbox.aws.endpoint",
     "strongbox.vault.address",
@@ -50,11 +54,13 @@ _FAMILIES = (
     "strongbox.writers.",
     "strongbox.renamed.",
     "strongbox.clear.until.",
+    "strongbox.headers.",
     "strongbox.age.recipients.",
 )
 
 
 _Writers = Mapping[str, Sequence[ec.EllipticCurvePublicKey]]
+_Value = TypeVar("_Value")
 
 
 @dataclass(frozen=True)
@@ -66,13 +72,25 @@ class Key:
 
 
 @dataclass(frozen=True)
+class Declaration:
+    """All settings of one topic. Without keys it is not written, without writers not read."""
+
+    keys: Sequence[Key]
+    writers: _Writers
+    clear_until: date | None
+    headers: frozenset[str]
+
+
+@dataclass(frozen=True)
 class Settings:
-    """
+    """Settings by the names that they were given with; `declaration` resolves them for a topic.
+
     :param keys: writers take the first, readers accept all.
     :param writers: writer -> public keys that readers accept.
     :param renamed: topic that is read -> the one that it mirrors.
     :param clear_until: last day on which readers accept clear text.
-    :param headers: record headers that an inner deserializer sees.
+    :param headers: record headers that an inner deserializer sees, unless the topic has its own.
+    :param skipped: salts of the sessions whose records readers refuse.
     :param recipients: age key -> its recipients.
     """
 
@@ -84,6 +102,8 @@ class Settings:
     renamed: Mapping[str, str]
     clear_until: ByTopic[date]
     headers: frozenset[str]
+    topic_headers: ByTopic[frozenset[str]]
+    skipped: frozenset[bytes]
     recipients: Mapping[str, Sequence[str]]
     age_identity_file: Path | None
     aws_endpoint: str
@@ -91,6 +111,35 @@ class Settings:
     vault_token_file: Path | None
     vault_ca_file: Path | None
     vault_namespace: str
+
+    def declaration(self, topic: str) -> Declaration:
+        """The settings of a topic, or of all topics of a pattern."""
+        keys = self.keys.of(topic) or ()
+        return Declaration(
+            keys=keys,
+            writers=(self.writers.of(topic) if keys else None) or {},
+            clear_until=self._unless_replaced(self.clear_until, topic),
+            headers=self._unless_replaced(self.topic_headers, topic) or self.headers,
+        )
+
+    def why_not(self, family: str, topic: str) -> str:
+        """Names the setting whose absence, or value ``none``, leaves a topic out.
+
+        :param family: ``keys`` for a writer, ``writers`` for a reader.
+        """
+        for kind, values in (("keys", self.keys), ("writers", self.writers)):
+            name = values.closest(topic)
+            if name and not values[name] and kind in ("keys", family):
+                return f"topic {topic} is excluded by strongbox.{kind}.{name} = {_NONE}"
+        return f"strongbox.{family}.{topic} is missing"
+
+    def _unless_replaced(self, values: ByTopic[_Value], topic: str) -> _Value | None:
+        """A pattern's value does not reach a topic that replaces the pattern's keys or writers."""
+        name = values.closest(topic)
+        if name is None or self.keys.closest(name) != self.keys.closest(topic):
+            return None
+        writers = self.writers.closest(name)
+        return values[name] if writers in (None, self.writers.closest(topic)) else None
 
 
 def load(path: str | Path) -> dict[str, str]:
@@ -135,15 +184,17 @@ def parse(properties: Mapping[str, str]) -> Settings:
     if "strongbox.domain" not in properties:
         raise SettingsError("strongbox.domain is missing")
     keys: ByTopic[Sequence[Key]] = ByTopic(
-        (topic, tuple(_key(f"strongbox.keys.{topic}", item) for item in items))
+        (topic, tuple(_key(f"strongbox.keys.{topic}", item) for item in _unless_none(items)))
         for topic, items in _lists(properties, "strongbox.keys.").items()
     )
-    for family in ("strongbox.keys.", "strongbox.writers.", "strongbox.clear.until."):
+    for topic in keys:
+        _name(f"strongbox.keys.{topic}", "topic", topic.removesuffix(ALL))
+    for family in ("strongbox.writers.", "strongbox.clear.until.", "strongbox.headers."):
         for topic in _family(properties, family):
             _name(f"{family}{topic}", "topic", topic.removesuffix(ALL))
             _declared(f"{family}{topic}", topic, keys)
     writers = ByTopic(
-        (topic, _writers(f"strongbox.writers.{topic}", items))
+        (topic, _writers(f"strongbox.writers.{topic}", _unless_none(items)))
         for topic, items in _lists(properties, "strongbox.writers.").items()
     )
     clear = ByTopic(
@@ -171,6 +222,11 @@ def parse(properties: Mapping[str, str]) -> Settings:
         renamed=renamed,
         clear_until=clear,
         headers=frozenset(_items(properties.get("strongbox.headers", ""))),
+        topic_headers=ByTopic(
+            (topic, frozenset(_items(value)))
+            for topic, value in _family(properties, "strongbox.headers.").items()
+        ),
+        skipped=frozenset(map(_salt, _items(properties.get("strongbox.skip.sessions", "")))),
         recipients=_lists(properties, "strongbox.age.recipients."),
         age_identity_file=_path(properties, "strongbox.age.identity.file"),
         aws_endpoint=_url(properties, "strongbox.aws.endpoint"),
@@ -206,6 +262,18 @@ def _lists(properties: Mapping[str, str], family: str) -> dict[str, tuple[str, .
 
 def _items(value: str) -> tuple[str, ...]:
     return tuple(item.strip() for item in value.split(",")) if value else ()
+
+
+def _unless_none(items: tuple[str, ...]) -> tuple[str, ...]:
+    return () if items == (_NONE,) else items
+
+
+def _salt(session: str) -> bytes:
+    if not _SESSION.fullmatch(session):
+        raise SettingsError(
+            f"strongbox.skip.sessions = {session}: write 32 hex digits, as a reader's log has them"
+        )
+    return bytes.fromhex(session)
 
 
 def _path(properties: Mapping[str, str], name: str) -> Path | None:

@@ -26,8 +26,8 @@ class Writer:
     def __init__(self, properties: Mapping[str, str]) -> None:
         self._settings = settings.parse(properties)
         self._signer = _signer(self._settings)
-        keys = [keys[0] for keys in self._settings.keys.values() if self._may_write(keys[0])]
-        self._custodians = build.for_writing(self._settings, keys)
+        first = [keys[0] for keys in self._settings.keys.values() if keys]
+        self._custodians = build.for_writing(self._settings, filter(self._may_write, first))
         self._outlets: dict[str, Outlet] = {}
         forks.watch(self)
 
@@ -80,10 +80,14 @@ class Writer:
             outlet.after_fork()
 
     def _outlet(self, topic: str) -> Outlet:
-        keys = self._settings.keys.of(topic)
+        keys = self._settings.declaration(topic).keys
         if not keys or not self._may_write(keys[0]):
-            missing = f"age.recipients.{keys[0].key_id}" if keys else f"keys.{topic}"
-            raise SettingsError(f"strongbox.{missing} is missing: nothing is sent in the clear")
+            why = (
+                f"strongbox.age.recipients.{keys[0].key_id} is missing"
+                if keys
+                else self._settings.why_not("keys", topic)
+            )
+            raise SettingsError(f"{why}: nothing is sent in the clear")
         made = Outlet(
             domain=self._settings.domain,
             topic=topic,

@@ -11,6 +11,7 @@ import pyrage
 from pyrage import x25519
 
 from strongbox_messages import secret_file
+from strongbox_messages.custody import age_file
 from strongbox_messages.custody.protocol import Closed, DataKey, Denied
 from strongbox_messages.errors import SettingsError
 from strongbox_messages.head import Head
@@ -37,17 +38,18 @@ class Age:
         return DataKey(key, self._versions[key_id], sealed)
 
     def unwrap(self, head: Head) -> bytes:
+        what = f"age key {head.key_id} ({head.key_version})"
         try:
-            return bytes(pyrage.decrypt(head.wrapped, self._identities))
+            if age_file.is_well_formed(head.wrapped):
+                return bytes(pyrage.decrypt(head.wrapped, self._identities))
         except pyrage.DecryptError as error:
-            what = f"age key {head.key_id} ({head.key_version})"
             # age tells a stranger's key from a damaged file only by this text.
             if str(error) == "No matching keys found":
                 raise Denied(
                     f"{what} is for others: add an identity of one of its recipients to "
                     "strongbox.age.identity.file and start again"
                 ) from None
-            raise Closed(f"{what}: the wrapped data key is damaged") from None
+        raise Closed(f"{what}: the wrapped data key is damaged")
 
 
 def version(recipients: Sequence[str]) -> str:

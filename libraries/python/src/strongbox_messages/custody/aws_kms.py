@@ -31,6 +31,7 @@ _OPTIONS = Config(
     # Data keys do not come from whatever AWS_ENDPOINT_URL says.
     ignore_configured_endpoint_urls=True,  # type: ignore[call-arg]
 )
+_LONGEST_BLOB = 6144  # bytes; KMS answers a longer one as it answers a wrong request
 _AWAY = {
     "DependencyTimeoutException",
     "KMSInternalException",
@@ -88,6 +89,8 @@ class AwsKms:
         return made
 
     def unwrap(self, head: Head) -> bytes:
+        if len(head.wrapped) > _LONGEST_BLOB:
+            raise _not_its(f"kms:Decrypt with {head.key_id}")
         with self._asking("kms:Decrypt", head.key_id) as kms:
             answer = kms.decrypt(
                 KeyId=head.key_id,
@@ -139,6 +142,10 @@ def _check(answered: str, asked: str) -> None:
         raise Denied(f"asked for KMS key {asked}, another answered: check strongbox.aws.endpoint")
 
 
+def _not_its(what: str) -> Closed:
+    return Closed(f"{what}: the data key was not made by it for this domain and topic")
+
+
 def _odd(action: str, arn: str) -> Away:
     return Away(f"{action} with {arn}: this is no answer of KMS: check strongbox.aws.endpoint")
 
@@ -173,7 +180,7 @@ def _refusal(error: ClientError, action: str, arn: str) -> NotServed:
     if not code or code.isdigit():  # no error of KMS, but the status of what stands before it
         return _odd(action, arn)
     if code in {"InvalidCiphertextException", "IncorrectKeyException"}:
-        return Closed(f"{what}: the data key was not made by it for this domain and topic")
+        return _not_its(what)
     return Denied(f"{what}: KMS refuses it ({code}): check the key's policy and state")
 
 

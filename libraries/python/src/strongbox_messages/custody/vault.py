@@ -30,6 +30,7 @@ from strongbox_messages.session import DATA_KEY
 from strongbox_messages.text import decode
 
 _TOKEN = re.compile(r"[!-~]+")
+_VERSION = re.compile(r"[0-9]{1,18}")
 _TIMEOUT = 10  # seconds
 _LONGEST_ANSWER = 1024 * 1024
 
@@ -69,11 +70,13 @@ class Vault:
         return DataKey(key, version, _binary(wrapped, what))
 
     def unwrap(self, head: Head) -> bytes:
+        what = _what("decrypt", head.key_id)
+        if not _VERSION.fullmatch(head.key_version):
+            raise _not_its(what)
         body = {
             "ciphertext": f"vault:v{head.key_version}:{_text(head.wrapped)}",
             "associated_data": _context(head.domain, head.topic),
         }
-        what = _what("decrypt", head.key_id)
         plaintext = self._ask("decrypt", head.key_id, body).get("plaintext")
         if not isinstance(plaintext, str):
             raise _odd(what)
@@ -231,7 +234,7 @@ def _refusal(status: int, answer: Mapping[str, Any], what: str) -> NotServed:
     if "(too old)" in texts:
         return Disabled(f"{what}: Vault no longer opens this version (min_decryption_version)")
     if "invalid ciphertext" in texts or "message authentication failed" in texts:
-        return Closed(f"{what}: the data key was not made by it for this domain and topic")
+        return _not_its(what)
     return Denied(f"{what}: Vault refuses it: the key must be of type aes256-gcm96, not derived")
 
 
@@ -252,6 +255,10 @@ def _binary(text: str, what: str) -> bytes:
         return base64.b64decode(text, validate=True)
     except (binascii.Error, ValueError):
         raise _odd(what) from None
+
+
+def _not_its(what: str) -> Closed:
+    return Closed(f"{what}: the data key was not made by it for this domain and topic")
 
 
 def _odd(what: str) -> Away:

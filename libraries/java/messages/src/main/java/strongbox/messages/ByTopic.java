@@ -19,19 +19,20 @@ final class ByTopic<V> {
 
     /** Null when there is none. */
     V of(String topic) {
-        V found = values.get(topic);
-        for (int end = topic.length(); found == null && end > 0; end--) {
-            found = values.get(topic.substring(0, end) + ALL);
+        return values.get(closest(topic));
+    }
+
+    /** The name that wins for a topic, or for all topics of a pattern; null when there is none. */
+    String closest(String topic) {
+        String name = topic;
+        for (int end = topic.length(); !names(name) && end > 0; end--) {
+            name = topic.substring(0, end) + ALL;
         }
-        return found;
+        return names(name) ? name : null;
     }
 
     boolean names(String topic) {
         return values.containsKey(topic);
-    }
-
-    boolean isEmpty() {
-        return values.isEmpty();
     }
 
     /** As they stand in the settings. */

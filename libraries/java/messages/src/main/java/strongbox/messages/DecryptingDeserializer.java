@@ -79,7 +79,7 @@ public final class DecryptingDeserializer<T> implements Deserializer<T> {
         }
         int from = data.arrayOffset() + data.position();
         byte[] message = decrypted(data.array(), from, data.remaining(), topic);
-        return inner.deserialize(topic, reader.listed(headers), message);
+        return inner.deserialize(topic, reader.listed(topic, headers), message);
     }
 
     /**

@@ -30,7 +30,7 @@ public final class EncryptingConverter implements Converter {
         if (settings.all.containsKey(PropertyNames.WRITER)) {
             writer = Writer.of(properties);
         }
-        if (!settings.writers.isEmpty()) {
+        if (settings.readsAnyTopic()) {
             reader = Reader.of(properties);
         }
         if (writer == null && reader == null) {
@@ -65,7 +65,7 @@ public final class EncryptingConverter implements Converter {
     @Override
     public SchemaAndValue toConnectData(String topic, Headers headers, byte[] value) {
         byte[] message = decrypted(topic, value);
-        return inner.toConnectData(topic, reader.listed(headers), message);
+        return inner.toConnectData(topic, reader.listed(topic, headers), message);
     }
 
     private byte[] encrypted(String topic, byte[] message) {

@@ -1,5 +1,6 @@
 package strongbox.messages;
 
+import java.math.BigInteger;
 import java.nio.ByteBuffer;
 import java.security.interfaces.ECPublicKey;
 import java.time.LocalDate;
@@ -8,6 +9,7 @@ import java.util.Arrays;
 import java.util.LinkedHashMap;
 import java.util.List;
 import java.util.Map;
+import java.util.Set;
 import java.util.concurrent.atomic.AtomicLong;
 import java.util.concurrent.locks.ReentrantLock;
 import javax.crypto.AEADBadTagException;
@@ -27,7 +29,8 @@ final class Inlet {
     static final long KEEP = 48 * Clock.HOUR;
     static final long KEEP_REFUSED = 300 * Clock.SECOND;
     private static final String WAY_OUT =
-            "; only to give up its records, take the key out of strongbox.keys and restart";
+            "; only to give up its records, take the key out of strongbox.keys and restart; to"
+                    + " give up only this session, add %s to strongbox.skip.sessions and restart";
     private static final long LONGEST_WAIT = 30 * Clock.SECOND;
     private static final int RECENT = 1024; // a power of 2
     private static final int SALT_AT = 7;
@@ -39,9 +42,8 @@ final class Inlet {
         String domain;
         String topic;
         String origin; // the topic that it was written for: another one when a mirror renames
-        List<KeyName> keys;
-        Map<String, List<ECPublicKey>> writers;
-        LocalDate clearUntil; // or null
+        Declaration declared; // of the origin
+        Set<String> skipped; // sessions whose records are refused
         Map<String, Custodian> custodians; // by scheme
     }
 
@@ -84,6 +86,16 @@ final class Inlet {
         return clearTaken.get();
     }
 
+    /** Record headers that an inner deserializer gets to see. */
+    Set<String> headers() {
+        return accepted.declared.headers;
+    }
+
+    /** The name of a session in logs and settings: its salt. */
+    private static String sessionName(byte[] head) {
+        return String.format("%032x", new BigInteger(1, head, SALT_AT, Head.SALT));
+    }
+
     private Session recent(byte[] value, int from, int length) {
         if (length < SALT_AT + 2) {
             return null;
@@ -117,18 +129,19 @@ final class Inlet {
                 recent[slot(head, 0)] = found;
                 return found.session;
             } catch (NotServed e) {
+                String more = e.meaning == NotServed.Meaning.DENIED ? WAY_OUT : " (session %s)";
                 LOG.warn(
                         "topic {}: waits for its key service: {}{}",
                         accepted.topic,
                         e.getMessage(),
-                        e.meaning == NotServed.Meaning.DENIED ? WAY_OUT : "");
+                        String.format(more, sessionName(head)));
             }
             clock.pause(waiter, Clock.part(delay, 0.5, 1));
         }
     }
 
     private boolean takesClear() {
-        LocalDate until = accepted.clearUntil;
+        LocalDate until = accepted.declared.clearUntil;
         if (until == null || LocalDate.now(ZoneOffset.UTC).isAfter(until)) {
             return false;
         }
@@ -192,10 +205,10 @@ final class Inlet {
                     "it was written in domain " + head.key.domain + ", not " + accepted.domain);
         }
         KeyName key = new KeyName(head.scheme, head.key.keyId);
-        if (!accepted.keys.contains(key)) {
+        if (!accepted.declared.keys.contains(key)) {
             throw new Refusal("key", key + " is not in strongbox.keys." + accepted.origin);
         }
-        List<ECPublicKey> writers = accepted.writers.get(head.writer);
+        List<ECPublicKey> writers = accepted.declared.writers.get(head.writer);
         if (writers == null) {
             throw new Refusal(
                     "writer", head.writer + " is not in strongbox.writers." + accepted.origin);
@@ -203,6 +216,10 @@ final class Inlet {
         if (writers.stream().noneMatch(writer -> Session.isSigned(parsed, writer))) {
             throw new Refusal(
                     "signature", head.writer + " did not sign it with a key that we know");
+        }
+        String session = sessionName(parsed.all);
+        if (accepted.skipped.contains(session)) {
+            throw new Refusal("skipped", "session " + session + " is in strongbox.skip.sessions");
         }
     }
 

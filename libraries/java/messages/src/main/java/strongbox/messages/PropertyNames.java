@@ -16,6 +16,7 @@ final class PropertyNames {
     static final String WRITER = "strongbox.writer";
     static final String WRITER_KEY_FILE = "strongbox.writer.key.file";
     static final String HEADERS = "strongbox.headers";
+    static final String SKIP_SESSIONS = "strongbox.skip.sessions";
     static final String JOIN_SECRET_FILE = "strongbox.join.secret.file";
     static final String AGE_IDENTITY_FILE = "strongbox.age.identity.file";
     static final String AWS_ENDPOINT = "strongbox.aws.endpoint";
@@ -29,6 +30,7 @@ final class PropertyNames {
     static final String WRITERS = "strongbox.writers.";
     static final String RENAMED = "strongbox.renamed.";
     static final String CLEAR_UNTIL = "strongbox.clear.until.";
+    static final String TOPIC_HEADERS = "strongbox.headers.";
     static final String AGE_RECIPIENTS = "strongbox.age.recipients.";
 
     /** What a client is told itself, and not by a file that others read too. */
@@ -41,6 +43,7 @@ final class PropertyNames {
                     WRITER,
                     WRITER_KEY_FILE,
                     HEADERS,
+                    SKIP_SESSIONS,
                     JOIN_SECRET_FILE,
                     AGE_IDENTITY_FILE,
                     AWS_ENDPOINT,
@@ -49,7 +52,7 @@ final class PropertyNames {
                     VAULT_CA_FILE,
                     VAULT_NAMESPACE);
     private static final List<String> FAMILIES =
-            List.of(KEYS, WRITERS, RENAMED, CLEAR_UNTIL, AGE_RECIPIENTS);
+            List.of(KEYS, WRITERS, RENAMED, CLEAR_UNTIL, TOPIC_HEADERS, AGE_RECIPIENTS);
 
     private PropertyNames() {}
 

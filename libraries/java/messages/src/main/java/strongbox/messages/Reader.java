@@ -45,26 +45,22 @@ public final class Reader {
     }
 
     private static List<KeyName> accepted(Settings settings) {
-        if (settings.writers.isEmpty()) {
+        if (!settings.readsAnyTopic()) {
             throw new ConfigException(
                     PropertyNames.WRITERS + "TOPIC is missing: whose messages are accepted?");
         }
         settings.renamed.forEach(
                 (mirror, origin) -> {
-                    if (settings.writers.of(origin) == null) {
-                        throw new ConfigException(
-                                String.format(
-                                        "%s%s = %s: %s%s is missing",
-                                        PropertyNames.RENAMED,
-                                        mirror,
-                                        origin,
-                                        PropertyNames.WRITERS,
-                                        origin));
+                    Declaration declared = new Declaration(settings, origin);
+                    if (declared.writers.isEmpty()) {
+                        String setting = PropertyNames.RENAMED + mirror + " = " + origin;
+                        throw new ConfigException(setting + ": " + declared.whyNotRead());
                     }
                 });
         return Stream.concat(settings.writers.topics().stream(), settings.keys.topics().stream())
-                .filter(topic -> settings.writers.of(topic) != null)
-                .flatMap(topic -> settings.keys.of(topic).stream())
+                .map(topic -> new Declaration(settings, topic))
+                .filter(declared -> !declared.writers.isEmpty())
+                .flatMap(declared -> declared.keys.stream())
                 .collect(Collectors.toList());
     }
 
@@ -91,9 +87,10 @@ public final class Reader {
     }
 
     /** Those record headers that an inner deserializer gets to see. */
-    Headers listed(Headers headers) {
+    Headers listed(String topic, Headers headers) {
+        Inlet inlet = inlets.get(topic); // there is none yet when only tombstones came
         Headers listed = new RecordHeaders();
-        for (String name : settings.headers) {
+        for (String name : inlet != null ? inlet.headers() : declared(topic).headers) {
             headers.headers(name).forEach(listed::add);
         }
         return listed;
@@ -106,18 +103,21 @@ public final class Reader {
         return counts;
     }
 
+    private Declaration declared(String topic) {
+        return new Declaration(settings, settings.renamed.getOrDefault(topic, topic));
+    }
+
     private Inlet inlet(String topic) {
         String origin = settings.renamed.getOrDefault(topic, topic);
         Inlet.Accepted accepted = new Inlet.Accepted();
-        accepted.writers = settings.writers.of(origin);
-        if (accepted.writers == null) {
-            throw new StoppedError(PropertyNames.WRITERS + origin + " is missing");
+        accepted.declared = declared(topic);
+        if (accepted.declared.writers.isEmpty()) {
+            throw new StoppedError(accepted.declared.whyNotRead());
         }
         accepted.domain = settings.domain;
         accepted.topic = topic;
         accepted.origin = origin;
-        accepted.keys = settings.keys.of(origin);
-        accepted.clearUntil = settings.clearUntil.of(origin);
+        accepted.skipped = settings.skipped;
         accepted.custodians = custodians;
         return new Inlet(accepted, clock);
     }

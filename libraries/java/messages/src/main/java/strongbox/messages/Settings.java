@@ -27,6 +27,9 @@ import org.apache.kafka.common.config.ConfigException;
  * Python (docs/messages.md). Checked as a whole before anything is done with them.
  */
 final class Settings {
+    static final String NONE = "none"; // as keys or writers: excludes topics from a pattern
+
+    private static final Pattern SESSION = Pattern.compile("[0-9a-f]{32}");
     private static final Map<String, Pattern> SCHEMES =
             Map.of(
                     "age", Pattern.compile("[A-Za-z0-9._-]{1,64}"),
@@ -44,11 +47,14 @@ final class Settings {
 
     final Map<String, String> all;
     final String domain;
+    // By the names that they were given with; a Declaration resolves them for a topic.
     final ByTopic<List<KeyName>> keys; // writers take the first, readers accept all
     final ByTopic<Map<String, List<ECPublicKey>>> writers;
     final Map<String, String> renamed; // topic that is read -> the one that it mirrors
     final ByTopic<LocalDate> clearUntil;
-    final Set<String> headers;
+    final ByTopic<Set<String>> topicHeaders;
+    final Set<String> headers; // of topics without their own
+    final Set<String> skipped; // sessions whose records readers refuse
 
     /**
      * @throws ConfigException for anything that is not a setting or has no such value.
@@ -63,7 +69,14 @@ final class Settings {
         renamed.forEach(this::checkRenamed);
         checkUrl(AWS_ENDPOINT);
         checkUrl(VAULT_ADDRESS);
+        topicHeaders = byTopic(TOPIC_HEADERS, (setting, value) -> Set.copyOf(items(value)));
         headers = Set.copyOf(items(all.getOrDefault(HEADERS, "")));
+        skipped = Set.copyOf(items(all.getOrDefault(SKIP_SESSIONS, "")));
+        skipped.forEach(Settings::checkSession);
+    }
+
+    boolean readsAnyTopic() {
+        return writers.topics().stream().anyMatch(name -> !writers.of(name).isEmpty());
     }
 
     /**
@@ -169,7 +182,7 @@ final class Settings {
     }
 
     private void declared(String setting, String topic) {
-        if (keys.of(topic) == null) {
+        if (keys.of(topic) == null || keys.of(topic).isEmpty()) {
             throw new ConfigException(setting + ": " + KEYS + topic + " is missing");
         }
     }
@@ -209,9 +222,22 @@ final class Settings {
                         .collect(Collectors.toList());
     }
 
+    private static List<String> itemsUnlessNone(String value) {
+        return value.equals(NONE) ? List.of() : items(value);
+    }
+
+    private static void checkSession(String session) {
+        if (!SESSION.matcher(session).matches()) {
+            throw new ConfigException(
+                    String.format(
+                            "%s = %s: write 32 hex digits, as a reader's log has them",
+                            SKIP_SESSIONS, session));
+        }
+    }
+
     private static List<KeyName> keys(String setting, String value) {
         List<KeyName> found = new ArrayList<>();
-        for (String item : items(value)) {
+        for (String item : itemsUnlessNone(value)) {
             int colon = item.indexOf(':');
             String scheme = item.substring(0, Math.max(colon, 0));
             if (!SCHEMES.containsKey(scheme)) {
@@ -229,7 +255,7 @@ final class Settings {
 
     private static Map<String, List<ECPublicKey>> writers(String setting, String value) {
         Map<String, List<ECPublicKey>> found = new HashMap<>();
-        for (String item : items(value)) {
+        for (String item : itemsUnlessNone(value)) {
             int colon = item.indexOf(':');
             String name = colon < 0 ? item : item.substring(0, colon);
             if (!Head.NAME.matcher(name).matches()) {

@@ -25,6 +25,7 @@ import strongbox.messages.custody.WrappedKey;
  */
 final class Vault implements Custodian {
     private static final Duration TIMEOUT = Duration.ofSeconds(10);
+    private static final Pattern VERSION = Pattern.compile("[0-9]{1,18}");
     private static final Pattern CIPHERTEXT =
             Pattern.compile("\"ciphertext\"\\s*:\\s*\"vault:v([0-9]{1,18}):([A-Za-z0-9+/=]+)\"");
     private static final Pattern PLAINTEXT =
@@ -58,6 +59,9 @@ final class Vault implements Custodian {
 
     @Override
     public byte[] unwrap(WrappedKey key) throws NotServed {
+        if (!VERSION.matcher(key.version).matches()) { // it is put into JSON as it is
+            throw notIts("decrypt with Vault key " + key.keyId);
+        }
         String ciphertext = "vault:v" + key.version + ":" + text(key.wrapped);
         Matcher answer =
                 ask(
@@ -127,13 +131,17 @@ final class Vault implements Custodian {
         }
         if (answer.contains("invalid ciphertext")
                 || answer.contains("message authentication failed")) {
-            return new NotServed(
-                    Meaning.CLOSED,
-                    what + ": the data key was not made by it for this domain and topic");
+            return notIts(what);
         }
         return new NotServed(
                 Meaning.DENIED,
                 what + ": Vault refuses it: the key must be of type aes256-gcm96, not derived");
+    }
+
+    private static NotServed notIts(String what) {
+        return new NotServed(
+                Meaning.CLOSED,
+                what + ": the data key was not made by it for this domain and topic");
     }
 
     private static NotServed odd(String what) {

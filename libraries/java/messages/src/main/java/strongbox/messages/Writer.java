@@ -58,7 +58,7 @@ public final class Writer {
 
     private static List<KeyName> used(Settings settings) {
         return settings.keys.topics().stream()
-                .map(topic -> settings.keys.of(topic).get(0))
+                .flatMap(topic -> settings.keys.of(topic).stream().limit(1))
                 .filter(key -> mayWrite(key, settings))
                 .collect(Collectors.toList());
     }
@@ -110,11 +110,14 @@ public final class Writer {
     }
 
     private Outlet newOutlet(String topic) {
-        List<KeyName> keys = settings.keys.of(topic);
-        if (keys == null || !mayWrite(keys.get(0), settings)) {
-            throw new ConfigException(
-                    (keys == null ? KEYS + topic : AGE_RECIPIENTS + keys.get(0).id)
-                            + " is missing: nothing is sent in the clear");
+        Declaration declared = new Declaration(settings, topic);
+        List<KeyName> keys = declared.keys;
+        if (keys.isEmpty() || !mayWrite(keys.get(0), settings)) {
+            String why =
+                    keys.isEmpty()
+                            ? declared.whyNotWritten()
+                            : AGE_RECIPIENTS + keys.get(0).id + " is missing";
+            throw new ConfigException(why + ": nothing is sent in the clear");
         }
         Outlet.Written written = new Outlet.Written();
         written.domain = settings.domain;

@@ -7,6 +7,7 @@ import static org.junit.jupiter.api.Assertions.assertNull;
 import static org.junit.jupiter.api.Assertions.assertThrows;
 import static org.junit.jupiter.api.Assertions.assertTrue;
 
+import java.math.BigInteger;
 import java.nio.file.Path;
 import java.time.LocalDate;
 import java.time.ZoneOffset;
@@ -78,6 +79,18 @@ class ReaderTest {
         byte[] value = writer.encrypt(MESSAGE, "orders");
         service.says = () -> clock.pauses < 100 ? Meaning.DENIED : null;
         assertArrayEquals(MESSAGE, reader().decrypt(value, "orders"));
+    }
+
+    @Test
+    void skipsOneSessionAndReadsOthersOfItsKey() {
+        byte[] skipped = writer.encrypt(MESSAGE, "orders");
+        writer.outlet("orders").reset();
+        String session = String.format("%032x", new BigInteger(1, skipped, 7, Head.SALT));
+        properties.put("strongbox.skip.sessions", "0".repeat(32) + ", " + session);
+        Reader reader = reader();
+        assertEquals("skipped", refusal(reader, skipped));
+        assertEquals(0, service.opened);
+        assertArrayEquals(MESSAGE, reader.decrypt(writer.encrypt(MESSAGE, "orders"), "orders"));
     }
 
     @Test

@@ -88,6 +88,8 @@ class SettingsTest {
         "strongbox.vault.address, http://vault.example.com, write https://HOST:PORT",
         "strongbox.aws.endpoint, kms, write https://HOST:PORT",
         "strongbox.headers, ' ', it a value",
+        "strongbox.headers.order, kind, strongbox.keys.order is missing",
+        "strongbox.skip.sessions, 12ab, write 32 hex digits",
     })
     void refusesWhatCannotBeMeant(String name, String value, String why) {
         String message = refusal(with(name, value));

@@ -113,6 +113,11 @@ class VaultTest {
         Custodian vault = vault("root-token");
         DataKey key = newKey(vault);
         assertSays(Meaning.CLOSED, "was not made by it", vault, wrapped(key, "invoices"));
+        for (String version : new String[] {"", "x", "-1", "+1", "1\"", "1\\", "9".repeat(19)}) {
+            WrappedKey damaged =
+                    new WrappedKey("production", "orders", ORDERS, version, key.wrapped);
+            assertSays(Meaning.CLOSED, "was not made by it", vault, damaged);
+        }
         for (String[] other :
                 new String[][] {
                     {ORDERS, "77", "does not know the key or this version"},

@@ -24,6 +24,9 @@ final class AgeFile {
     /** At most one byte more than a data key has. */
     static byte[] open(byte[] file, List<RecipientStanzaReader> identities)
             throws GeneralSecurityException, IOException {
+        if (!AgeSyntax.isWellFormed(file)) {
+            throw new IOException("no age file with a data key");
+        }
         ByteBuffer opened = ByteBuffer.allocate(DataKey.LENGTH + 1);
         try (ReadableByteChannel content =
                 new StandardDecryptingChannelFactory()

@@ -8,10 +8,20 @@ import static org.junit.jupiter.api.Assertions.assertFalse;
 import static org.junit.jupiter.api.Assertions.assertThrows;
 import static org.junit.jupiter.api.Assertions.assertTrue;
 
+import com.exceptionfactory.jagged.RecipientStanzaWriter;
+import com.exceptionfactory.jagged.framework.stream.StandardEncryptingChannelFactory;
+import com.exceptionfactory.jagged.x25519.X25519RecipientStanzaWriterFactory;
+import com.fasterxml.jackson.databind.JsonNode;
+import com.fasterxml.jackson.databind.ObjectMapper;
+import java.io.ByteArrayOutputStream;
+import java.nio.ByteBuffer;
+import java.nio.channels.Channels;
+import java.nio.channels.WritableByteChannel;
 import java.nio.file.Files;
 import java.nio.file.Path;
 import java.security.Provider;
 import java.security.Security;
+import java.util.ArrayList;
 import java.util.List;
 import java.util.Map;
 import org.apache.kafka.common.config.ConfigException;
@@ -55,6 +65,51 @@ class AgeTest {
         byte[] damaged = key.wrapped.clone();
         damaged[damaged.length - 1] ^= 1;
         assertEquals(Meaning.CLOSED, answer(reader("ann"), wrapped(key, damaged)));
+    }
+
+    @Test
+    void opensWaitsAndRefusesAsTheSharedVectorsSay() throws Exception {
+        Path file = Path.of(System.getProperty("basedir"), "..", "..", "vectors", "messages.json");
+        JsonNode vectors = new ObjectMapper().readTree(file.toFile());
+        String identity = vectors.get("age").get("identity").asText();
+        NewSecretFile.create(folder.resolve("ann"), identity.getBytes(US_ASCII));
+        Custodian reader = reader("ann");
+        List<String> wrong = new ArrayList<>();
+        for (JsonNode vector : vectors.get("age_files")) {
+            String hex = vector.get("file").asText();
+            byte[] data = new byte[hex.length() / 2];
+            for (int at = 0; at < data.length; at++) {
+                data[at] = (byte) Integer.parseInt(hex, 2 * at, 2 * at + 2, 16);
+            }
+            String result;
+            try {
+                byte[] key = reader.unwrap(new WrappedKey("production", "orders", "set", "", data));
+                result = key.length == DataKey.LENGTH && key[31] == 31 ? "opens" : "another key";
+            } catch (NotServed e) {
+                result = Map.of(Meaning.DENIED, "denied", Meaning.CLOSED, "damaged").get(e.meaning);
+            }
+            if (!vector.get("result").asText().equals(result)) {
+                wrong.add(vector.get("name").asText() + ": " + result);
+            }
+        }
+        assertEquals(List.of(), wrong);
+    }
+
+    /** Earlier releases wrapped data keys with Jagged. */
+    @Test
+    void opensWhatJaggedWrote() throws Exception {
+        RecipientStanzaWriter ann =
+                X25519RecipientStanzaWriterFactory.newRecipientStanzaWriter(
+                        NewIdentity.create(folder.resolve("ann")));
+        byte[] key = "k".repeat(DataKey.LENGTH).getBytes(US_ASCII);
+        ByteArrayOutputStream file = new ByteArrayOutputStream();
+        try (WritableByteChannel sealed =
+                new StandardEncryptingChannelFactory()
+                        .newEncryptingChannel(Channels.newChannel(file), List.of(ann, ann))) {
+            sealed.write(ByteBuffer.wrap(key));
+        }
+        WrappedKey wrapped = new WrappedKey("production", "orders", "set", "", file.toByteArray());
+        assertArrayEquals(key, reader("ann").unwrap(wrapped));
     }
 
     @Test

@@ -28,6 +28,8 @@ import strongbox.messages.custody.WrappedKey;
  * in the encryption context, so a key's policy can name them, and CloudTrail shows them.
  */
 final class AwsKms implements Custodian {
+    // Bytes; KMS answers a longer one as it answers a wrong request.
+    private static final int LONGEST_BLOB = 6144;
     private static final Set<String> AWAY =
             Set.of(
                     "DependencyTimeoutException",
@@ -82,6 +84,9 @@ final class AwsKms implements Custodian {
 
     @Override
     public byte[] unwrap(WrappedKey key) throws NotServed {
+        if (key.wrapped.length > LONGEST_BLOB) {
+            throw notIts("kms:Decrypt with " + key.keyId);
+        }
         DecryptResponse answer =
                 ask(
                         "kms:Decrypt",
@@ -104,6 +109,12 @@ final class AwsKms implements Custodian {
             throw odd(action + " with " + arn);
         }
         return answer.asByteArray();
+    }
+
+    private static NotServed notIts(String what) {
+        return new NotServed(
+                Meaning.CLOSED,
+                what + ": the data key was not made by it for this domain and topic");
     }
 
     private static NotServed odd(String what) {
@@ -191,9 +202,7 @@ final class AwsKms implements Custodian {
                 return unusable(code, text, what, arn);
             case "InvalidCiphertextException":
             case "IncorrectKeyException":
-                return new NotServed(
-                        Meaning.CLOSED,
-                        what + ": the data key was not made by it for this domain and topic");
+                return notIts(what);
             default:
                 return new NotServed(
                         Meaning.DENIED,

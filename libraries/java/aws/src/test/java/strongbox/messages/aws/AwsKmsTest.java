@@ -99,6 +99,16 @@ class AwsKmsTest {
         assertContext();
     }
 
+    @Test
+    void aWrappedKeyThatIsTooLongForKmsIsDamaged() {
+        answers(400, "{'__type':'ValidationException'}");
+        for (int length : new int[] {6144, 6145}) {
+            WrappedKey key = new WrappedKey("production", "orders", ARN, "", new byte[length]);
+            NotServed said = assertThrows(NotServed.class, () -> kms.unwrap(key));
+            assertEquals(length > 6144 ? Meaning.CLOSED : Meaning.DENIED, said.meaning);
+        }
+    }
+
     private void assertContext() {
         assertTrue(asked.contains("\"KeyId\":\"" + ARN + "\""), asked);
         assertTrue(asked.contains("\"strongbox:domain\":\"production\""), asked);
