@@ -1,11 +1,13 @@
 """Applications read each other's messages with what `strongbox client` gives them."""
 
 import shutil
+from types import SimpleNamespace
 
 import pyrage
 import pytest
 from click.testing import CliRunner
 from strongbox_messages import Reader, Refused, Writer
+from strongbox_messages import SettingsError as LibraryError
 from strongbox_messages import load as library_load
 from strongbox_messages.custody import age
 
@@ -95,6 +97,54 @@ def test_mirrors_headers_and_joins(site):
     assert reads["strongbox.headers"] == "kind,version"
     assert not {"strongbox.headers", "strongbox.renamed.eu.orders"} & writes.keys()
     assert "strongbox.join.secret.file" not in reads
+
+
+def test_a_pattern_s_clear_until_does_not_open_a_topic_that_is_declared_without_it(site):
+    site.declare(**{"shop-*": ORDERS | {"clear_until": "9999-12-31"}, "shop-cards": ORDERS})
+    site.client("payments")
+    site.client("billing")
+    assert site.reader("billing").decrypt(b"clear", "shop-1") == b"clear"
+    with pytest.raises(Refused, match="not encrypted"):
+        site.reader("billing").decrypt(b"clear", "shop-cards")
+
+
+@pytest.mark.parametrize("topic", ["shop-cards", "shop-card-1", "shop-mirror"])
+def test_a_pattern_does_not_cover_what_is_declared_for_others(site, topic):
+    others = ORDERS | {"writers": ["till"], "readers": ["till"]}
+    site.declare(
+        **{"shop-*": ORDERS, "shop-cards": others, "shop-card-*": others},
+        tills=others | {"mirrors": ["shop-mirror"]},
+    )
+    site.client("payments")
+    site.client("billing")
+    value = site.writer("payments").encrypt(b"12 EUR", "shop-1")
+    assert site.reader("billing").decrypt(value, "shop-1") == b"12 EUR"
+    with pytest.raises(LibraryError, match="= none"):
+        site.writer("payments").encrypt(b"12 EUR", topic)
+    with pytest.raises(LibraryError, match="= none"):
+        site.reader("billing").decrypt(value, topic)
+
+
+def test_a_topic_whose_writers_have_no_keys_yet_does_not_get_the_pattern_s(site):
+    site.declare(**{"shop-*": ORDERS, "shop-cards": ORDERS | {"writers": ["till"]}})
+    site.client("payments")
+    site.client("billing")
+    with pytest.raises(LibraryError, match=r"strongbox.writers.shop-cards = none"):
+        site.reader("billing").decrypt(b"", "shop-cards")
+
+
+def test_headers_of_one_topic_are_not_passed_on_for_another(site):
+    site.declare(orders=ORDERS | {"headers": ["kind"], "mirrors": ["eu.orders"]}, refunds=ORDERS)
+    site.client("payments")
+    site.client("billing")
+    deserialize = site.reader("billing").deserializer(lambda _, context: context.headers)
+
+    def seen(topic, origin):
+        value = site.writer("payments").encrypt(b"", origin)
+        return deserialize(value, SimpleNamespace(topic=topic, headers=[("kind", b"a")]))
+
+    assert seen("orders", "orders") == seen("eu.orders", "orders") == [("kind", b"a")]
+    assert seen("refunds", "refunds") == []
 
 
 def test_nobody_compresses_what_is_encrypted(site):

@@ -29,6 +29,17 @@ def test_what_a_declared_writer_sends_is_well(site, writer):
     assert judged(settings, [("shop-1", messages[0][1])]) == [OTHER[0].replace("orders", "shop-1")]
 
 
+def test_a_mirror_within_a_pattern_is_judged_as_its_origin(site, writer):
+    value = writer.encrypt(b"", "orders") or b""
+    shop = ORDERS | {"clear_until": "9999-12-31"}
+    site.declare(**{"orders": ORDERS | {"mirrors": ["shop-orders"]}, "shop-*": shop})
+    settings = site.cluster("cluster.py").messages
+    assert judged(settings, [("shop-orders", value)]) == []
+    assert judged(settings, [("shop-orders", b"{}")]) == [
+        "topic shop-orders has a message in the clear"
+    ]
+
+
 @pytest.mark.parametrize(
     "change",
     [{"writers": "billing"}, {"keys": "age:new"}, {"domain": "staging"}],

@@ -67,6 +67,11 @@ def test_keys_are_counted_and_what_readers_refuse_is_marked(site, broker, monkey
         messages_age_recipients={"new": recipients["orders"]},
     )
     assert lines("orders")[1:] == [f"  clear: {when}", f"{encrypted}; readers refuse them"]
+    site.write(
+        messages_topics={"orders": ORDERS | {"keys": "age:new", "mirrors": ["other"]}},
+        messages_age_recipients={"new": recipients["orders"]},
+    )
+    assert lines("other")[1:] == [f"{encrypted}; readers refuse them"]
 
 
 def test_what_the_process_that_reads_says_is_one_line(site, capfd):

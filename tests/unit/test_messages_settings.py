@@ -161,6 +161,21 @@ def test_each_gets_what_it_needs_and_no_more(public):
     assert given("stranger") == {}
 
 
+def test_a_pattern_s_date_is_ended_for_libraries_that_would_pass_it_on(public):
+    topics = {"shop-*": ORDERS | {"clear_until": "2027-03-31"}, "shop-cards": ORDERS}
+    found = files.properties(load(topics), "billing", "", {"payments": [public]})
+    assert found["strongbox.clear.until.shop-cards"] == "1970-01-01"
+
+
+def test_sessions_to_skip_reach_readers_only(public):
+    settings = load({"orders": ORDERS | {"skip_sessions": ["0a" * 16]}})
+    found = files.properties(settings, "billing", "", {"payments": [public]})
+    assert library.parse(found).skipped == {b"\x0a" * 16}
+    assert "strongbox.skip.sessions" not in files.properties(settings, "payments", "/key", {})
+    with pytest.raises(SettingsError, match="32 hex digits"):
+        load({"orders": ORDERS | {"skip_sessions": ["0a"]}})
+
+
 NAMES = st.text("ab.-_", min_size=1, max_size=3)
 KEYS = st.sampled_from(["age:one", f"aws-kms:{ARN}", "vault:transit/orders"])
 TOPICS = st.dictionaries(
@@ -197,3 +212,32 @@ def test_the_libraries_read_whatever_is_declared(public, topics, name):
             keys = [f"{key.scheme}:{key.key_id}" for key in found.keys.of(topic) or ()]
             assert keys == item["keys"]
             assert set(found.writers.of(topic) or {}) == set(item["writers"])
+
+
+@examples(200)
+@given(data=st.data(), signing=st.sets(st.sampled_from("xyz")))
+def test_a_topic_gets_all_its_settings_from_one_declaration(public, data, signing):
+    """:param signing: the writers that have a signing key."""
+    names = st.text("ab", min_size=1, max_size=3)
+    declaration = st.fixed_dictionaries(
+        {
+            "keys": st.lists(KEYS, min_size=1, max_size=2),
+            "writers": st.lists(st.sampled_from("xyz"), min_size=1, max_size=2),
+            "readers": st.lists(st.sampled_from("xy"), max_size=2),
+            "clear_until": st.sampled_from(["", "2098-01-01", "2099-01-01"]),
+            "headers": st.lists(st.sampled_from("hk"), max_size=2),
+        }
+    )
+    declared = st.builds(str.__add__, names, st.sampled_from(["", "*", "*"]))
+    settings = load(data.draw(st.dictionaries(declared, declaration, min_size=2, max_size=5)))
+    rendered = files.properties(settings, "x", "/key", {name: [public] for name in signing})
+    found = library.parse({"strongbox.domain": "production"} | rendered)
+    for topic in [name.rstrip("*") + end for name in settings.topics for end in ("", "a", "c")]:
+        item, got = settings.of(topic), found.declaration(topic)
+        reads = item is not None and "x" in item.readers
+        keys = item.keys if reads else item.keys[:1] if item and "x" in item.writers else ()
+        assert tuple(f"{key.scheme}:{key.key_id}" for key in got.keys) == keys
+        assert set(got.writers) == (signing & set(item.writers) if reads else set())
+        if got.writers:
+            until = str(got.clear_until or "").replace("1970-01-01", "")
+            assert (until, got.headers) == (item.clear_until, set(item.headers))

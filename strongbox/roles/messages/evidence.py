@@ -41,7 +41,7 @@ def judged(settings: MessagesSettings, messages: Sequence[tuple[str, bytes]]) ->
                 found[f"topic {topic} has a message in the clear"] = None
             continue
         heads = [
-            _texts(settings.domain, topic, writer, *key.split(":", 1))
+            _texts(settings.domain, settings.origin(topic), writer, *key.split(":", 1))
             for writer in item.writers
             for key in item.keys
         ]

@@ -79,6 +79,14 @@ def _mirror(value: str) -> str:
     return value
 
 
+def _session(value: str) -> str:
+    if not re.fullmatch(r"[0-9a-f]{32}", value):
+        raise ValueError(
+            f"{value!r} is no session: write 32 hex digits, as a reader's log has them"
+        )
+    return value
+
+
 Name = Annotated[str, AfterValidator(_name)]
 Url = Annotated[str, AfterValidator(_url)]
 
@@ -92,6 +100,9 @@ class EncryptedTopic(Settings):
     clear_until: Annotated[str, AfterValidator(_day)] = ""
     mirrors: tuple[Annotated[str, AfterValidator(_mirror)], ...] = Field(default=(), strict=False)
     headers: tuple[Name, ...] = Field(default=(), strict=False)
+    skip_sessions: tuple[Annotated[str, AfterValidator(_session)], ...] = Field(
+        default=(), strict=False
+    )
 
 
 class MessagesSettings(RoleSettings):
@@ -170,9 +181,14 @@ class MessagesSettings(RoleSettings):
         return self
 
     def of(self, topic: str) -> EncryptedTopic | None:
-        """What a topic is declared as: by its own name, or by the longest that it begins with."""
+        """The declaration of a topic: its origin's, its own, or that of the longest pattern."""
+        topic = self.origin(topic)
         names = (topic, *(f"{topic[:end]}*" for end in range(len(topic), 0, -1)))
         return next((self.topics[name] for name in names if name in self.topics), None)
+
+    def origin(self, topic: str) -> str:
+        """The topic that this one mirrors, or else itself."""
+        return next((name for name, item in self.topics.items() if topic in item.mirrors), topic)
 
     def _missing(self, scheme: str, key_id: str, topic: EncryptedTopic) -> str:
         if scheme == "age" and not self.age_recipients.get(key_id):
