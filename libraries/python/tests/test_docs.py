@@ -1,4 +1,4 @@
-"""The user's page: its examples run as they stand there, and it knows every setting."""
+"""The manual: its examples run as they stand there, and it lists every setting."""
 
 from __future__ import annotations
 
@@ -8,6 +8,7 @@ import re
 import runpy
 from collections.abc import Callable
 from pathlib import Path
+from textwrap import dedent
 from typing import Any
 
 import pytest
@@ -25,8 +26,17 @@ from strongbox_messages import Reader, Writer, __main__, inlet, load, settings, 
 from strongbox_messages.custody.age import Age
 from strongbox_messages.custody.protocol import Away, Closed
 
-PAGE = (Path(__file__).parents[3] / "docs" / "messages.md").read_text()
-PYTHON = re.findall(r"^```python\n(.*?)^```", PAGE, re.DOTALL | re.MULTILINE)
+PROJECT = Path(__file__).parents[3]
+PAGES = ("docs/messages.md", "docs/messages-python.md", "libraries/python/README.md")
+PAGE = "".join((PROJECT / name).read_text() for name in PAGES)
+
+
+def _blocks(language: str) -> list[str]:
+    found = re.findall(rf"^ *```{language}\n(.*?)^ *```", PAGE, re.DOTALL | re.MULTILINE)
+    return [dedent(text) for text in found]
+
+
+PYTHON = _blocks("python")
 
 
 class Enough(BaseException):
@@ -42,7 +52,7 @@ def answers(
     for line in re.findall(r"^    python -m strongbox_messages (.*?) +#", PAGE, re.MULTILINE):
         assert __main__.main(line.split()) == 0
     recipient, writer = capsys.readouterr().out.split()
-    (text,) = re.findall(r"^```properties\n(.*?)^```", PAGE, re.DOTALL | re.MULTILINE)
+    (text,) = _blocks("properties")
     for placeholder, answer in (found := {"age1…": recipient, "payments:MFkw…": writer}).items():
         text = text.replace(placeholder, answer)
     Path("messages.properties").write_text(text)
@@ -61,6 +71,12 @@ def test_without_a_cluster(answers: dict[str, str]) -> None:
     printed: list[Any] = []
     _run("reader.decrypt(value, ", printed.append)
     assert printed[1] == b'{"amount": 12}' not in printed[0]
+
+
+def test_readme(answers: dict[str, str]) -> None:
+    printed: list[Any] = []
+    _run("Reader(settings).decrypt(", printed.append)
+    assert printed == [b"hello"]
 
 
 @pytest.fixture
@@ -169,8 +185,9 @@ def test_declarations(answers: dict[str, str]) -> None:
         found: dict[str, Any] = {}
         exec(code, found)
         del found["__builtins__"]
-        for more in re.findall(r'`("(?:clear_until|headers|mirrors)": .*?)`', PAGE):
-            found["messages_topics"]["orders"] |= ast.literal_eval(f"{{{more}}}")
+        *_, last = found["messages_topics"].values()
+        for more in re.findall(r'`("(?:clear_until|headers|mirrors|skip_sessions)": .*?)`', PAGE):
+            last |= ast.literal_eval(f"{{{more}}}")
             assert MessagesSettings.load(found)
 
 

@@ -53,8 +53,8 @@ class ExamplesTest {
             Path.of(System.getProperty("basedir"), "..", "..", "..", "docs", "messages-java.md");
     private static final Pattern PARTS =
             Pattern.compile(
-                    "(?ms)^## (?<heading>.*?)$|^ *```(?<language>\\w+)\n(?<text>.*?)^ *```$"
-                            + "|^    (?<command>\\S.*?[^\\\\])$");
+                    "(?ms)^## (?<heading>.*?)$|^ *```(?<language>\\w+)\n(?<text>.*?)^ *```$");
+    private static final Pattern COMMAND = Pattern.compile("(?ms)^ *(\\S.*?[^\\\\])$");
     private static final String ORDER = "{\"amount\": 12}";
 
     private final Map<String, String> printed = new HashMap<>(); // by what the page says of it
@@ -68,12 +68,14 @@ class ExamplesTest {
         List<DynamicTest> found = new ArrayList<>();
         String heading = "";
         for (Matcher part = PARTS.matcher(Files.readString(PAGE)); part.find(); ) {
-            String command = part.group("command");
             String text = part.group("text");
             if (part.group("heading") != null) {
                 heading = part.group("heading");
-            } else if (command != null) {
-                found.add(DynamicTest.dynamicTest(command, () -> runCommand(command)));
+            } else if (part.group("language").equals("sh")) {
+                for (Matcher line = COMMAND.matcher(text); line.find(); ) {
+                    String command = line.group(1);
+                    found.add(DynamicTest.dynamicTest(command, () -> runCommand(command)));
+                }
             } else {
                 String kind = part.group("language") + " of " + heading;
                 if (part.group("language").equals("java")) {
@@ -114,10 +116,10 @@ class ExamplesTest {
 
     private void runBlock(String kind, String text) throws Exception {
         switch (kind) {
-            case "xml of ":
+            case "xml of Install the library":
                 assertTrue(text.contains("<artifactId>kafka-strongbox-messages-age<"));
                 break;
-            case "properties of Try it":
+            case "properties of Create test keys":
                 String settings = text;
                 for (Map.Entry<String, String> answer : printed.entrySet()) {
                     settings = settings.replace(answer.getKey(), answer.getValue());
@@ -151,7 +153,7 @@ class ExamplesTest {
             case "properties of Console tools":
                 Files.writeString(Path.of("console.properties"), text);
                 break;
-            case "java of Any other program":
+            case "java of Other programs":
                 runStatements(text, null, null, ORDER.getBytes(UTF_8));
                 break;
             default: // settings of the cluster
