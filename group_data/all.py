@@ -3,7 +3,6 @@
 Never put a secret here. Name the file or command that supplies it instead.
 """
 
-tls_authority_dir = "ca"
 tls_key_type = "ec-p256"
 tls_store_type = "pem"
 

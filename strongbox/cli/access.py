@@ -76,7 +76,7 @@ def show_used(inventory: str, plaintext: bool = False) -> None:
         f"    {json.dumps(name)}: {json.dumps(needed(name, uses))},\n"
         for name, uses in found.applications.items()
     )
-    click.echo(f"access_rights = {{\n{''.join(lines)}}}")
+    click.echo(f"{found.setting} = {{\n{''.join(lines)}}}")
 
 
 def _console(to: TextIO) -> Console:

@@ -3,21 +3,23 @@
 from __future__ import annotations
 
 import shlex
-from collections.abc import Iterable, Iterator, Sequence
+from collections.abc import Callable, Iterable, Iterator, Sequence
 from contextlib import contextmanager
-from typing import Any
+from typing import Any, TypeVar
 
 import click
 from rich.table import Table
 
 from strongbox.declared.cluster import Cluster
 from strongbox.declared.inventory import read_cluster
+from strongbox.roles.common.aliases import both_given
 from strongbox.roles.common.errors import OperatorError
 from strongbox.roles.custody.protocol import CustodyError
 from strongbox.running.process import take_passphrase
 
 IN_STEP, COULD_NOT_TELL, DRIFTED = 0, 1, 2
 _INVENTORY = "strongbox.inventory"
+_F = TypeVar("_F", bound=Callable[..., Any])
 
 
 def _remember(context: click.Context, _: click.Parameter, inventory: str | None) -> str | None:
@@ -80,6 +82,32 @@ class Commands(click.Group):
     def invoke(self, ctx: click.Context) -> Any:
         with _errors_exit_with_1():
             return super().invoke(ctx)
+
+
+class FormerOption(click.Option):
+    """The former name of an option: it works, and ``--help`` does not list it."""
+
+    def __init__(self, *arguments: Any, current: str, **options: Any) -> None:
+        super().__init__(*arguments, **options | {"hidden": True})
+        self.current = current
+
+
+def renamed_option(flag: str, parameter: str, *, former: str, **options: Any) -> Callable[[_F], _F]:
+    """Like `click.option`, with a *former* flag that means the same. For a `WithFormerOptions`."""
+    new = click.option(flag, parameter, **options)
+    old = click.option(former, parameter, cls=FormerOption, current=flag, **options)
+    return lambda function: new(old(function))
+
+
+class WithFormerOptions(click.Command):
+    """A command that refuses an option beside its former name."""
+
+    def parse_args(self, ctx: click.Context, args: list[str]) -> list[str]:
+        given = self.make_parser(ctx).parse_args([*args])[2]
+        for item in given:
+            if isinstance(item, FormerOption) and any(item.current in it.opts for it in given):
+                raise OneLine(both_given(item.current, item.opts[0]))
+        return super().parse_args(ctx, args)
 
 
 def table(heads: Sequence[str], rows: Iterable[Sequence[str]]) -> Table:

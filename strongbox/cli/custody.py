@@ -11,7 +11,14 @@ from pathlib import Path
 import click
 from rich.console import Console
 
-from strongbox.cli.command import OneLine, declared, inventory_option, table
+from strongbox.cli.command import (
+    OneLine,
+    WithFormerOptions,
+    declared,
+    inventory_option,
+    renamed_option,
+    table,
+)
 from strongbox.declared.cluster import Cluster
 from strongbox.declared.inventory import read_cluster
 from strongbox.roles.common.settings import SettingsError
@@ -168,16 +175,18 @@ def rewrap(inventory: str) -> None:
         click.echo("nothing to do: every record is wrapped as declared")
 
 
-@custody.command()
+@custody.command(cls=WithFormerOptions)
 @inventory_option
 @click.option("--admin-role", default=f"{_ACCOUNT}strongbox-admin", show_default=True,
               help="Runs the key and can use it for nothing.")  # fmt: skip
-@click.option("--controller-role", default=f"{_ACCOUNT}strongbox-controller", show_default=True,
-              help="Of whoever runs the deploys.")  # fmt: skip
+@renamed_option("--operator-role", "controller_role", former="--controller-role",
+                default=f"{_ACCOUNT}strongbox-controller", show_default=True,
+                help="Of whoever runs the deploys.")  # fmt: skip
 @click.option("--host-role", default=f"{_ACCOUNT}strongbox-{{host}}", show_default=True,
               help="Of each host's instance profile; {host} becomes its name.")  # fmt: skip
 @click.option("--key", "part", flag_value="key", help="Only the policy of the key.")
-@click.option("--controller", "part", flag_value="controller", help="Only the operator's.")
+@renamed_option("--operator", "part", former="--controller", flag_value="controller",
+                help="Only the operator's.")  # fmt: skip
 @click.option("--host", "only", default="", help="Only that of this host's role.")
 def policy(
     inventory: str, admin_role: str, controller_role: str, host_role: str, part: str, only: str

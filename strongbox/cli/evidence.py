@@ -19,6 +19,7 @@ from strongbox.cli.command import (
     inventory_argument,
     table,
 )
+from strongbox.declared.cluster import FORMER_KEYS
 from strongbox.declared.inventory import read_cluster
 
 if TYPE_CHECKING:
@@ -72,7 +73,7 @@ def evidence(
             f"{place} has no report from {first} to {last}: `pyinfra INVENTORY deploys/verify.py` "
             "writes one"
         )
-    history = History(reports, found.unread, first, last)
+    history = History(reports, found.unread, first, last, renamed=FORMER_KEYS)
     try:
         commits = of_settings(Path(inventory), {item.setting for item in history.choices})
         history = replace(history, commits=commits)

@@ -12,7 +12,13 @@ from typing import NoReturn
 
 import click
 
-from strongbox.cli.command import OneLine, declared, inventory_option
+from strongbox.cli.command import (
+    OneLine,
+    WithFormerOptions,
+    declared,
+    inventory_option,
+    renamed_option,
+)
 from strongbox.cli.messages import run_apart
 from strongbox.declared.cluster import Cluster
 from strongbox.roles.access.settings import Application
@@ -49,7 +55,7 @@ _LARGEST, _LARGEST_OF_TOPIC = "message.max.bytes", "max.message.bytes"
 _NEVER_COPIED = re.compile(r"(__|\.).*|.*[.-]internal|.*\.replica")
 
 
-@click.command()
+@click.command(cls=WithFormerOptions)
 @inventory_option
 @click.option(
     "--to", "other", required=True, metavar="INVENTORY", help="That of the other cluster."
@@ -60,8 +66,9 @@ _NEVER_COPIED = re.compile(r"(__|\.).*|.*[.-]internal|.*\.replica")
               "for the paths in its files.")  # fmt: skip
 @click.option("--renew", is_flag=True, help="Replace what is there. --location stays as it was, "
               "unless it is given.")  # fmt: skip
-@click.option("--left", is_flag=True, help="Tell instead how many messages are not copied yet, or, "
-              "of a cluster that is gone, when the last one was written that was.")  # fmt: skip
+@renamed_option("--lag", "left", former="--left", is_flag=True,
+                help="Tell instead how many messages are not copied yet, or, "
+                "of a cluster that is gone, when the last one was written that was.")  # fmt: skip
 @click.option("--resume", is_flag=True, help="Have MirrorMaker, which is stopped, copy nothing "
               "that is there already.")  # fmt: skip
 def mirror(
@@ -95,7 +102,7 @@ def mirror(
         click.echo(line, err=True)
     location = location and client_bundle.place_of(out, location)
     if renew + left + resume > 1:
-        raise OneLine("--renew, --left and --resume are commands of their own")
+        raise OneLine("--renew, --lag and --resume are commands of their own")
     if left or resume:
         _ask(clusters, out, resume, _places(clusters, (inventory, other), out) if resume else {})
     lines: list[str] = []
@@ -111,7 +118,7 @@ def mirror(
     if refusing := [cluster for cluster in clusters if not _is_allowed(cluster)]:
         have = "have" if refusing[1:] else "has"
         who = " and ".join(cluster.name for cluster in refusing)
-        click.echo(f"  {who} {have} to allow it in access_rights:")
+        click.echo(f"  {who} {have} to allow it in access_acls:")
         denied = [*chain(*map(_denied, refusing))]
         more = f', "may_not": {denied}' if denied else ""
         click.echo(f'  "{_NAME}": {{"may": {[*RIGHTS]}{more}}}')
@@ -185,7 +192,7 @@ def _ask(
     files = {name: out / name / _NAME / client_bundle.LIBRDKAFKA for name in topics}
     run_apart(
         "mirror_copied",
-        dict.fromkeys(files.values(), "run the same command without --left and --resume"),
+        dict.fromkeys(files.values(), "run the same command without --lag and --resume"),
         sides=[(name, str(file)) for name, file in files.items()],
         topics=topics,
         resume=resume,

@@ -374,7 +374,7 @@ def report(
         if file and len(failed) == before:
             if place:
                 _keep(Path(file), place)
-                start += f" --data {shlex.quote(f'connectors_places={Path(file).parent}')}"
+                start += f" --data {shlex.quote(f'connectors_offsets={Path(file).parent}')}"
             yield f"workers of {target.name} go on there by: {start}"
     if failed:
         raise OneLine("\n".join(failed))

@@ -20,6 +20,7 @@ from strongbox.roles.access.settings import AccessSettings, Application
 from strongbox.roles.adoption import plan as adoption
 from strongbox.roles.adoption.settings import AdoptSettings
 from strongbox.roles.audit.settings import AuditSettings
+from strongbox.roles.common.aliases import both_given, respell
 from strongbox.roles.common.java_host import ServiceSettings
 from strongbox.roles.common.settings import (
     CommonSettings,
@@ -115,6 +116,8 @@ ROLES: tuple[type[RoleSettings], ...] = tuple(
     for kind in list(get_type_hints(Node).values())[1:]
     for role in ([item.settings for item in SERVICES] if kind is ServiceSettings else [kind])
 )
+#: Former key -> current one, of all settings that were renamed.
+FORMER_KEYS = {old: new for role in ROLES for old, new in role.former_keys().items()}
 
 
 @dataclass(frozen=True, eq=False)  # so that what is made of it can be kept
@@ -129,6 +132,16 @@ class Cluster:
     migration: Phase = Phase.ZOOKEEPER
     lost: frozenset[str] = frozenset()
     left: bool = False
+
+    def as_written(self, message: str) -> str:
+        """Return a message with the former keys of those settings that any host has by them."""
+        return respell(message, self._spelling)
+
+    @cached_property
+    def _spelling(self) -> dict[str, str]:
+        roles = (item for node in self.nodes.values() for item in vars(node).values())
+        spellings = (item.spelling for item in roles if isinstance(item, RoleSettings))
+        return {new: old for spelling in spellings for new, old in spelling.items()}
 
     @property
     def leaves_zookeeper(self) -> bool:
@@ -331,7 +344,7 @@ def load(hosts: Mapping[str, Declared], connector_keys: Collection[str] = ()) ->
                 problems += str(error).splitlines()
     if not problems:
         cluster = Cluster({name: Node(name, *settings) for name, settings in loaded.items()})
-        problems = _across(cluster)
+        problems = [*map(cluster.as_written, _across(cluster)), *_accepted(cluster.shared.evidence)]
     if problems:
         raise SettingsError("\n".join(_shared(problems, hosts)))
     return cluster
@@ -369,7 +382,6 @@ def _across(cluster: Cluster) -> list[str]:
         if any(item != getattr(first, role) for item in of(role).values())
     ]
     problems += _connectors(cluster)
-    problems += _accepted(first.evidence)
     problems += _access(cluster)
     problems += _custody(cluster)
     problems += [line for node in cluster.nodes.values() for line in _metrics(node)]
@@ -410,9 +422,14 @@ def _accepted(evidence: EvidenceSettings) -> list[str]:
     found = []
     for name in sorted(evidence.accepted.keys() - known):
         close = difflib.get_close_matches(name, known, n=1)
-        hint = f"did you mean {close[0]!r}?" if close else "`strongbox settings weaker` lists them"
+        meant = close and FORMER_KEYS.get(close[0], close[0])
+        hint = f"did you mean {meant!r}?" if close else "`strongbox settings weaker` lists them"
         found.append(f"evidence_accepted: there is no setting {name!r}: {hint}")
-    return found
+    return found + [
+        f"evidence_accepted: {both_given(new, old)}"
+        for old, new in FORMER_KEYS.items()
+        if {old, new} <= evidence.accepted.keys()
+    ]
 
 
 def _metrics(node: Node) -> list[str]:

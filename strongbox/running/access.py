@@ -99,11 +99,13 @@ class Used:
     """
     :param since: when all servers had begun to note it, in seconds since 1970.
     :param unknown: a line for each that could not tell.
+    :param setting: the key by which the folder declares ACLs.
     """
 
     applications: dict[str, list[Use]]
     since: int
     unknown: Sequence[str]
+    setting: str = "access_acls"
 
 
 def used(inventory: str, plaintext: bool) -> Used:
@@ -118,6 +120,7 @@ def used(inventory: str, plaintext: bool) -> Used:
             lambda host: host.get_fact(UsesNoted, file=files[host.name], _ignore_errors=True),
         )
         others, settings = super_users(hosts.cluster), hosts.cluster.kafka
+        key = hosts.cluster.as_written("access_acls")
     told = [item for item in notes.values() if isinstance(item, Noted)]
     unknown = [
         f"{name} does not tell: {item or 'it notes nobody: run deploys/site.py'}"
@@ -136,7 +139,7 @@ def used(inventory: str, plaintext: bool) -> Used:
         elif not plaintext and (not nameless or (settings and settings.client_auth == "none")):
             applications.setdefault(item.who, []).append(item)
     in_order = {name: applications[name] for name in sorted(applications)}
-    return Used(in_order, since, unknown)
+    return Used(in_order, since, unknown, key)
 
 
 def from_any(hosts: Hosts, without: str) -> tuple[str, dict[str, Any]]:

@@ -8,6 +8,7 @@ import subprocess
 from collections.abc import Iterable, Sequence
 from pathlib import Path
 
+from strongbox.declared.cluster import FORMER_KEYS
 from strongbox.roles.evidence.history import Commit
 from strongbox.roles.evidence.report import visible
 
@@ -34,14 +35,16 @@ def of_settings(inventory: Path, settings: Iterable[str]) -> dict[str, list[Comm
 
 
 def _commits(folder: Path, setting: str, places: Sequence[Path]) -> list[Commit]:
+    current = FORMER_KEYS.get(setting, setting)
+    names = "|".join([current, *(old for old, new in FORMER_KEYS.items() if new == current)])
     said = _git(
-        folder, "log", f"-G{setting}", "-p", "--unified=0", "--no-color", "--no-ext-diff",
+        folder, "log", f"-G{names}", "-p", "--unified=0", "--no-color", "--no-ext-diff",
         "--no-textconv", "--format=%x00%h%x01%an%x01%aI%x01%s%x01", "--", *map(str, places),
     )  # fmt: skip
     found = []
     for text in said.split("\0")[1:]:
         id, author, time, subject, changes = text.split("\1", 4)
-        signs = re.findall(rf"(?m)^([+-])(?!\1\1 ).*\b{setting}\b", changes)
+        signs = re.findall(rf"(?m)^([+-])(?!\1\1 ).*\b(?:{names})\b", changes)
         if signs:
             more = signs.count("+") - signs.count("-")
             did = "declared" if more > 0 else "withdrew" if more < 0 else "changed"

@@ -152,8 +152,9 @@ def _check(state: Any) -> None:
     problems += host_key_problems(state.inventory)
     if cluster is not None:
         take_passphrase(cluster)
-        problems += archive_problems(cluster) + plugin_problems(cluster) + rule_problems(cluster)
-        problems += user_problems(cluster) + audit_problems(cluster)
+        found = archive_problems(cluster) + plugin_problems(cluster) + rule_problems(cluster)
+        found += user_problems(cluster) + audit_problems(cluster)
+        problems += map(cluster.as_written, found)
         problems += _left_out(cluster, state, deploys)
         problems += crash_problems(cluster) if _PROOF in deploys else []
         if _MIGRATION in deploys and not cluster.leaves_zookeeper:

@@ -117,13 +117,13 @@ def check(cluster: Cluster, name: str, principal: str) -> None:
         who = "a super user" if is_super else "no user of Kafka"
         raise RevokeError(
             f"{principal} is {who}, whom no rule stops. Replace the authority of its "
-            f"certificate:\n{ROTATE} --data rotate_authority=cluster "
+            f"certificate:\n{ROTATE} --data rotate_ca=cluster "
             f"--data rotate_cut_off={principal}"
         )
     if any(settings.plain for settings in brokers):
         raise RevokeError(
             "no rule stops anybody until the ports of the old cluster have closed (kafka_joins). "
-            f"Replace the authority of its certificate:\n{ROTATE} --data rotate_authority="
+            f"Replace the authority of its certificate:\n{ROTATE} --data rotate_ca="
             f"{'cluster' if '@' in principal else 'clients'} --data rotate_cut_off={principal}"
         )
     if any(principal in (node.name, node.common.hostname) for node in cluster.nodes.values()):
@@ -148,7 +148,7 @@ def advice(revoked: Revoked) -> list[str]:
         steps = [f"have the account of {revoked.principal} closed, if nobody has done that"]
         if revoked.declared:
             steps += [
-                f"take {revoked.principal} out of access_rights",
+                f"take {revoked.principal} out of access_acls",
                 "pyinfra INVENTORY deploys/access.py",
             ]
         return steps
@@ -184,7 +184,7 @@ def advice(revoked: Revoked) -> list[str]:
         steps.append(f"strongbox client -i INVENTORY NEW_NAME{operator}{folder}")
     if revoked.declared:
         steps += [
-            f"declare {new} in access_rights in place of {revoked.principal}",
+            f"declare {new} in access_acls in place of {revoked.principal}",
             "pyinfra INVENTORY deploys/access.py",
         ]
     else:

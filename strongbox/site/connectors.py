@@ -139,7 +139,7 @@ def read(cluster: Cluster) -> Declared:
         },
         complete=settings.complete,
         unjudged=sorted(name for name in missing if in_files[name]),
-        places=places(settings.places, connectors),
+        places=places(settings.places, connectors, settings.as_written("connectors_offsets")),
         unrecorded={
             name: partial(signing_keys.record, record, name, key)
             for name, key in keys.items()
@@ -148,15 +148,18 @@ def read(cluster: Cluster) -> Declared:
     )
 
 
-def places(folder: str, connectors: Collection[str]) -> dict[str, Any]:
+def places(
+    folder: str, connectors: Collection[str], key: str = "connectors_offsets"
+) -> dict[str, Any]:
     """Where connectors were, from a file ``NAME.json`` for each, as Connect answered elsewhere.
 
+    :param key: the setting that names the folder, for errors.
     :raises SettingsError: when one cannot be used.
     """
     found = {}
     for path in sorted(Path(folder).glob("*.json")) if folder else ():
         if path.stem not in connectors:
-            raise SettingsError(f"connectors_places: {path}: {path.stem} is none of the connectors")
+            raise SettingsError(f"{key}: {path}: {path.stem} is none of the connectors")
         try:
             found[path.stem] = json.loads(decode(path.read_bytes()))
             known = [item["partition"] and item["offset"] for item in found[path.stem]["offsets"]]
@@ -164,11 +167,11 @@ def places(folder: str, connectors: Collection[str]) -> dict[str, Any]:
             known = []
         if not (known and all(known)):
             raise SettingsError(
-                f"connectors_places: {path} has no place: save there what other workers answer to "
+                f"{key}: {path} has no place: save there what other workers answer to "
                 f"GET /connectors/{path.stem}/offsets, once the connector is stopped"
             )
     if folder and not found:
-        raise SettingsError(f"connectors_places: {folder} has no file CONNECTOR.json")
+        raise SettingsError(f"{key}: {folder} has no file CONNECTOR.json")
     return found
 
 

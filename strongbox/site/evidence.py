@@ -11,7 +11,7 @@ from functools import partial
 from cryptography import x509
 from pyinfra import inventory
 
-from strongbox.declared.cluster import Cluster, Node
+from strongbox.declared.cluster import FORMER_KEYS, Cluster, Node
 from strongbox.roles.common.asking import Untold
 from strongbox.roles.common.plan import ManagedFile
 from strongbox.roles.common.settings import RoleSettings, Settings
@@ -120,7 +120,8 @@ def _declared(
     assert isinstance(unit, ManagedFile)
     # Its words are the program and the folders.
     folders = running.guard.command.split()[1:] if running.guard else [root]
-    choices = [*weaker(node), *_without_tls(node.name, here)]
+    # Reports name a setting as the folder does, so those of a released folder keep their keys.
+    choices = [*map(cluster.as_written, weaker(node)), *_without_tls(node.name, here)]
     metrics = here.part(Metrics).host
     return Expected(
         name=node.name,
@@ -158,7 +159,10 @@ def _declared(
         metrics=metrics.told if metrics else "",
         broker=_broker(here),
         weaker=choices,
-        accepted={name: item.model_dump() for name, item in node.evidence.accepted.items()},
+        accepted={
+            cluster.as_written(FORMER_KEYS.get(name, name)): item.model_dump()
+            for name, item in node.evidence.accepted.items()
+        },
         texts=node.evidence.requirements,
         installed=here.software,
     )
@@ -210,7 +214,8 @@ def _accepted(node: Node, choices: Sequence[str]) -> RoleClaim:
     """Whether weaker choices that were to end still are in force. Every report has it, so that a
     finding is seen to be mended when nothing is accepted any more."""
     accepted = node.evidence.accepted
-    in_force = sorted({setting_of(choice) for choice in choices} & accepted.keys())
+    chosen = {FORMER_KEYS.get(name, name) for name in map(setting_of, choices)}
+    in_force = sorted(name for name in accepted if FORMER_KEYS.get(name, name) in chosen)
     today = datetime.datetime.now(datetime.UTC).date()
     wrong = [
         f"{name} is in force, though it was right until {accepted[name].until} only: "
@@ -271,7 +276,7 @@ def _weaker(settings: Settings, where: str) -> Iterator[str]:
         value = getattr(settings, name)
         if value != field.get_default(call_default_factory=True):
             meaning = (field.description or "").removeprefix("Weaker: ")
-            yield f"{where}{name} = {value!r}: {meaning}"
+            yield f"{where}{settings.current_name(name)} = {value!r}: {meaning}"
     for name in type(settings).model_fields:
         inner = getattr(settings, name)
         if isinstance(inner, Settings):

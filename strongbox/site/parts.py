@@ -143,7 +143,7 @@ def _access_problems(cluster: Cluster, of: Release) -> list[str]:
             for problem in of.config_problems(topic.settings, "topic")
         ),
         *(
-            f"access_rights: {name}: TwoPhaseCommit is there since Kafka 4"
+            f"access_acls: {name}: TwoPhaseCommit is there since Kafka 4"
             for name, application in cluster.access.rights.items()
             if of is KAFKA_3
             and any(acl.operation == "TWO_PHASE_COMMIT" for acl in application.rights(name))

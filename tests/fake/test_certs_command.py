@@ -170,7 +170,7 @@ def test_an_operator_is_forgotten_by_the_name_that_is_listed(recorded, revoke):
 def test_declared_rights_are_declared_for_the_new_name(recorded, revoke):
     recorded.inventory.everywhere(access_rights={"orders": {"produces": ["orders"]}})
     done = revoke(in_force(ALLOWED), "orders", "--dry")
-    output = ended(done, 0, "declare NEW_NAME in access_rights in place of orders")
+    output = ended(done, 0, "declare NEW_NAME in access_acls in place of orders")
     assert "kafka-cli" not in output
 
 
@@ -185,8 +185,8 @@ def test_nothing_is_forgotten_when_nothing_was_revoked(recorded, revoke):
 @pytest.mark.parametrize(
     ("words", "remedy"),
     [
-        (("admin", "--operator"), "rotate_authority=cluster --data rotate_cut_off=admin@operators"),
-        (("admin@operators",), "rotate_authority=cluster --data rotate_cut_off=admin@operators"),
+        (("admin", "--operator"), "rotate_ca=cluster --data rotate_cut_off=admin@operators"),
+        (("admin@operators",), "rotate_ca=cluster --data rotate_cut_off=admin@operators"),
         (("prometheus@metrics",), "--data rotate_cut_off=prometheus@metrics"),
         (("kafka1.fake.test",), "deploys/rotate_certs.py --data rotate=ca"),
     ],

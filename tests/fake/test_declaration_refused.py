@@ -353,3 +353,12 @@ def test_a_new_folder_on_own_hosts_lacks_only_who_can_unlock_it(ready, tmp_path,
     (line,) = said.stderr.splitlines()
     assert "custody_recipients: nobody could unlock the volumes" in line
     assert line.partition(": custody")[0].count(",") == 5, "all six hosts"
+
+
+@pytest.mark.parametrize(
+    "names", [("tls_authority_days", "tls_ca_days"), ("tls_ca_days", "tls_authority_days")]
+)
+def test_the_command_line_does_not_silently_beat_another_name(inventory, pyinfra, names):
+    inventory.all[names[0]] = 400
+    output = refused(pyinfra(inventory, SITE, "--dry", "--data", f"{names[1]}=500"))
+    assert output.count("tls_ca_days and its former name tls_authority_days are both given") == 1

@@ -257,7 +257,7 @@ def test_a_cluster_is_taken_to_the_end(taken: Taken, tmp_path: Path) -> None:
             taken.phase(*BACK)
             taken.phase(*at_once)
         refused = said(taken.run("-y", *at_once))
-        assert "declare them in access_rights" in refused
+        assert "declare them in access_acls" in refused
         assert "shop: Read, Write topic orders" in refused
         used = taken.strongbox("access", "--used", "-i", str(taken.inventory))
         with declared.open("a") as more:

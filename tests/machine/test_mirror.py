@@ -150,7 +150,7 @@ def test_workers_get_their_place_in_a_file(sites, say, tmp_path):
     assert not file.exists()
     assert say(topics=["placed"], **asked).splitlines() == [
         "placed: west gets 1 messages, and what comes",
-        f"workers of west go on there by: pyinfra --data connectors_places={file.parent}",
+        f"workers of west go on there by: pyinfra --data connectors_offsets={file.parent}",
     ]
     # Of the second partition nothing is there yet.
     of = {"cluster": "east", "topic": "placed"}

@@ -50,7 +50,7 @@ from strongbox.site.access import wanted
         ("quotas", {"/<default>": {"consumer_byte_rate": 1}}, "write '/*'"),
         ("quotas", {"<default>/x": {"consumer_byte_rate": 1}}, "write '*/x'"),
         ("delete_topics", "orders*", "'orders*' is no topic"),
-        ("complete", "right", "'right' is none of topics, rights, quotas"),
+        ("complete", "right", "'right' is none of topics, acls, quotas"),
     ],
 )
 def test_refused_with_what_to_write(key: str, value: Any, reason: str) -> None:

@@ -97,7 +97,7 @@ SHARED = replace(ALONE, configured=Phase.SHARED, quorum=(True, True), old_votes=
         (replace(SHARED, have=(1, *OURS)), Phase.MOVED),  # a topic was made meanwhile
         (ALONE, "the next run closes the ports without TLS, .*adopt_finalise"),
         (replace(ALONE, plaintext=["shop"]), "shop"),
-        (replace(ALONE, refused=["shop: Write topic a"]), "access_rights(.|\n)*shop: Write"),
+        (replace(ALONE, refused=["shop: Write topic a"]), "access_acls(.|\n)*shop: Write"),
         (replace(ALONE, strange=["old: All topic *"]), "access_complete(.|\\n)*old: All topic"),
         (replace(ALONE, serves=False), Phase.ALONE),  # a run was killed
         (replace(ALONE, configured=Phase.CLOSED, serves=False), Phase.CLOSED),

@@ -406,7 +406,7 @@ def test_a_mirror_is_told_of_both_clusters(site, monkeypatch):
     assert site.run("ca", "init", "-i", "standby.py").exit_code == 0
     assert "both clusters have orders.v1" in site.run("mirror", *both).output
     same = False
-    assert "without --left and --resume" in site.run("mirror", *both, "--left").output
+    assert "without --lag and --resume" in site.run("mirror", *both, "--left").output
     assert "of their own" in site.run("mirror", *both, "--left", "--resume").output
     result = site.run("mirror", *both, "--location", "/etc/mirror")
     assert result.exit_code == 0, result.output

@@ -14,6 +14,7 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from strongbox.cli import main
+from strongbox.declared.cluster import FORMER_KEYS
 from strongbox.roles.evidence.history import History, lasted
 from strongbox.roles.evidence.kept import Kept, KeptAnswer, KeptClaim, filed, latest
 from strongbox.roles.evidence.model import Outcome
@@ -184,6 +185,22 @@ def test_whoever_declared_a_weaker_choice_is_named_without_its_line(folder):
     ]
     assert commits[0].author == r"Anna\x1b[2J"
     assert "s3cret" not in str(found)
+
+
+def test_a_weaker_choice_goes_on_when_its_setting_is_renamed(folder):
+    old, new = "kafka_allow_acks_from_one_copy", "kafka_allow_acks_from_one_replica"
+    settings = folder / "group_data/all.py"
+    before, reports = settings.read_text(), []
+    git("init", "-q")
+    for day, name in enumerate((old, new)):
+        settings.write_text(f"{before}\n{name} = True\n")
+        git("add", "group_data")
+        git("commit", "-qm", name)
+        reports.append(kept(day, {"a": "+"}, weaker=[f"{name} = True: in the words of {day}"]))
+    (choice,) = History(reports, {}, FIRST, reports[1].time.date(), renamed=FORMER_KEYS).choices
+    assert (choice.setting, choice.since, choice.ended) == (new, reports[0].time, None)
+    commits = of_settings(folder / "inventories/onprem.py", [new])[new]
+    assert [(item.did, item.subject) for item in commits] == [("changed", new), ("declared", old)]
 
 
 def evidence(*options):

@@ -38,7 +38,7 @@ def test_hosts_must_agree_on_what_the_controller_does_once():
     }
     found = problems(hosts, {"kafka1": "kafka1", "kafka2": "kafka2"})
     assert len(found) == 2
-    assert "tls_authority_dir differs between kafka1 and kafka2" in found[0]
+    assert "tls_ca_dir differs between kafka1 and kafka2" in found[0]
     assert "tls_passphrase_* differs" in found[1]
 
 

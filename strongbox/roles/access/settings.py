@@ -6,13 +6,14 @@ import re
 from collections.abc import Collection, Iterable
 from typing import Annotated, ClassVar, Self
 
-from pydantic import AfterValidator, BeforeValidator, Field, model_validator
+from pydantic import AfterValidator, AliasChoices, BeforeValidator, Field, model_validator
 
 from strongbox.roles.access import words
 from strongbox.roles.access.plan import CLUSTER, INTERNAL, PARTS
 from strongbox.roles.common import kafka_configs
+from strongbox.roles.common.aliases import RenamedValue
 from strongbox.roles.common.frames import Acl
-from strongbox.roles.common.settings import CLIENT_NAME, Names, RoleSettings, Settings
+from strongbox.roles.common.settings import CLIENT_NAME, Names, RoleSettings, Settings, split_names
 
 # As `strongbox client` and kafka_users give them, and those of operators and hosts.
 _PRINCIPAL = re.compile(
@@ -28,6 +29,7 @@ _CONFIG_REFUSED = (
 _OF_USERS = ("producer_byte_rate", "consumer_byte_rate", "request_percentage",
              "controller_mutation_rate")  # fmt: skip
 _OF_ADDRESSES = ("connection_creation_rate",)
+_ACLS = RenamedValue("rights", to="acls", keep_former=True)
 
 
 def _topic(value: object) -> object:
@@ -168,7 +170,7 @@ def _quotas(quotas: dict[str, dict[str, float]]) -> dict[str, dict[str, float]]:
 def _parts(names: tuple[str, ...]) -> tuple[str, ...]:
     for name in names:
         if name not in PARTS:
-            raise ValueError(f"{name[:60]!r} is none of {', '.join(PARTS)}")
+            raise ValueError(f"{name[:60]!r} is none of {', '.join(map(_ACLS.shown, PARTS))}")
     return names
 
 
@@ -184,6 +186,7 @@ class AccessSettings(RoleSettings):
         "out is the brokers' default. See `strongbox help rights`.",
     )
     rights: Annotated[dict[str, Application], AfterValidator(_principals)] = Field(
+        validation_alias=AliasChoices("acls", "rights"),
         default={},
         description="Who may do what, by the name of the application, user or operator, such as "
         '{"billing": {"consumes": ["orders"]}}. Writers and readers of `messages_topics` are '
@@ -194,7 +197,9 @@ class AccessSettings(RoleSettings):
         description="Limits by Kafka's names for a user, USER/CLIENT_ID, /CLIENT_ID or ip:ADDRESS, "
         'such as {"billing": {"consumer_byte_rate": 10_000_000}}.',
     )
-    complete: Annotated[Names, AfterValidator(_parts)] = Field(
+    complete: Annotated[
+        tuple[str, ...], AfterValidator(_parts), _ACLS, BeforeValidator(split_names)
+    ] = Field(
         default=(),
         description=f"Of which nothing else may be, of {', '.join(PARTS)}: other rights and quotas "
         "are then removed, and other topics told.",
@@ -246,11 +251,11 @@ def problems(
                 "lower min.insync.replicas"
             )
     found += [
-        f"access_rights: {name} cannot log in: no listener's `people` have the domain {domain}"
+        f"access_acls: {name} cannot log in: no listener's `people` have the domain {domain}"
         for name in settings.rights
         if "." in (domain := name.partition("@")[2]) and domain not in domains
     ]
     return found + [
-        f"access_rights: {name} is a super user, whom nothing holds back: leave it out"
+        f"access_acls: {name} is a super user, whom nothing holds back: leave it out"
         for name in sorted({*super_users} & {*settings.rights})
     ]

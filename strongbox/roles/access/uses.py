@@ -92,7 +92,7 @@ def of_applications(uses: Iterable[Use], others: Collection[str]) -> list[Use]:
 
 
 def needed(name: str, uses: Iterable[Use]) -> dict[str, Any]:
-    """What `access_rights` has to say of an application that goes on with just that."""
+    """What `access_acls` has to say of an application that goes on with just that."""
     done = {
         (use.kind, _lasting(use.name), use.operation)
         for use in uses

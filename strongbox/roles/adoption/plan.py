@@ -176,14 +176,14 @@ def _alone(of: Standing, now: Phase, may_close: bool) -> Phase | str:
         return Phase.ALONE
     if of.refused:
         return "\n    ".join([
-            "from then on rights count, and these are missing: declare them in access_rights, and "
+            "from then on rights count, and these are missing: declare them in access_acls, and "
             "run deploys/access.py",
             *of.refused,
         ])  # fmt: skip
     if of.strange:
         return "\n    ".join([
             "anybody can have made these until now: declare them, or have them removed (set "
-            'access_complete = ["rights"] and kafka_users_complete = True, and run '
+            'access_complete = ["acls"] and kafka_users_complete = True, and run '
             "deploys/access.py and site.py)",
             *of.strange,
         ])  # fmt: skip

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import ClassVar
 
-from pydantic import Field
+from pydantic import AliasChoices, Field
 
 from strongbox.roles.common.settings import RoleSettings
 
@@ -13,6 +13,7 @@ class AdoptSettings(RoleSettings):
     prefix: ClassVar[str] = "adopt"
 
     back: bool = Field(
+        validation_alias=AliasChoices("rollback", "back"),
         default=False,
         description="deploys/adopt.py goes one phase back towards the brokers that somebody else "
         "installed, for one run: --data adopt_back=True.",

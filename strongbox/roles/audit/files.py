@@ -176,6 +176,6 @@ def _authorities(file: str) -> bytes:
     except (OSError, StoreError) as error:
         reason = getattr(error, "strerror", None) or error
         raise SettingsError(
-            f"audit_siem_authority: {file}: {reason}: put the certificates there, in PEM, of who "
+            f"audit_siem_ca_file: {file}: {reason}: put the certificates there, in PEM, of who "
             "signs the receiver's"
         ) from None

@@ -5,7 +5,7 @@ from __future__ import annotations
 import re
 from typing import Annotated, ClassVar
 
-from pydantic import AfterValidator, BeforeValidator, Field
+from pydantic import AfterValidator, AliasChoices, BeforeValidator, Field
 
 from strongbox.roles.common.secret_source import command_words
 from strongbox.roles.common.settings import HOSTNAME, RoleSettings
@@ -44,6 +44,7 @@ class AuditSettings(RoleSettings):
         "`strongbox help audit`.",
     )
     siem_authority: str = Field(
+        validation_alias=AliasChoices("siem_ca_file", "siem_authority"),
         default="",
         description="PEM file on the operator's machine with the authorities that may have signed "
         "the receiver's certificate, which must name it. When empty, those count that the host's "

@@ -490,6 +490,6 @@ def complete(problem: Callable[[], str], timeout_s: float) -> Commands:
     + timeout_s: for how long it may take
     """
     if state.is_executing and (why := patiently(problem, timeout_s)):
-        raise OperationError(f"{why}. Run again, or go back: --data migrate_back=True")
+        raise OperationError(f"{why}. Run again, or go back: --data migrate_rollback=True")
     host.noop("the phase is complete")
     yield from ()

@@ -7,6 +7,7 @@ and groups override it with pyinfra's own precedence.
 
 from __future__ import annotations
 
+import dataclasses
 import difflib
 import ipaddress
 import re
@@ -21,12 +22,14 @@ from pydantic import (
     BeforeValidator,
     ConfigDict,
     Field,
+    PrivateAttr,
     ValidationError,
     model_validator,
 )
 from pydantic.config import JsonDict
 from pydantic.fields import FieldInfo
 
+from strongbox.roles.common.aliases import both_given, names_of, respell
 from strongbox.roles.common.errors import OperatorError
 from strongbox.roles.common.systems import Need
 
@@ -85,7 +88,7 @@ def _of_services(value: str) -> str:
     return value
 
 
-def _names(value: object) -> object:
+def split_names(value: object) -> object:
     """A command line gives them with commas between them."""
     if isinstance(value, str):
         return tuple(filter(None, map(str.strip, value.split(","))))
@@ -97,7 +100,7 @@ Address = Annotated[str, AfterValidator(_address)]
 RemotePath = Annotated[str, AfterValidator(absolute)]
 ServiceFolder = Annotated[RemotePath, AfterValidator(_of_services)]
 Port = Annotated[int, Field(ge=1, le=65535)]
-Names = Annotated[tuple[str, ...], BeforeValidator(_names)]
+Names = Annotated[tuple[str, ...], BeforeValidator(split_names)]
 
 #: ``json_schema_extra`` of a setting that permits something weaker than its default does.
 WEAKER: JsonDict = {"weaker": True}
@@ -130,18 +133,38 @@ class Settings(BaseModel):
     def _as_meant(cls, data: Any) -> Any:
         if not isinstance(data, dict):
             return data
-        fields = cls.model_fields
+        fields, former = cls._fields_by_name(), cls.former_names()
         for name in data.keys() - fields.keys():
             if close := difflib.get_close_matches(str(name), fields, n=1, cutoff=0.6):
-                raise ValueError(
-                    f"{str(name)[:60]!r} is not known here: did you mean {close[0]!r}?"
-                )
+                meant = former.get(close[0], close[0])
+                raise ValueError(f"{str(name)[:60]!r} is not known here: did you mean {meant!r}?")
+        for old, new in former.items():
+            if old in data and new in data:
+                raise ValueError(both_given(repr(new), repr(old)))
         return {
             name: _meant(value, fields[name].annotation, *fields[name].metadata)
             if name in fields
             else value
             for name, value in data.items()
         }
+
+    @classmethod
+    @cache
+    def _fields_by_name(cls) -> dict[str, FieldInfo]:
+        fields = cls.model_fields.items()
+        return {name: field for attribute, field in fields for name in names_of(attribute, field)}
+
+    @classmethod
+    def current_name(cls, field: str) -> str:
+        """Return the name that the manual gives to the attribute *field*."""
+        return cls.former_names().get(field, field)
+
+    @classmethod
+    @cache
+    def former_names(cls) -> dict[str, str]:
+        """Former name -> current name, without a role's prefix."""
+        names = (names_of(*item) for item in cls.model_fields.items())
+        return {old: new for new, *former in names for old in former}
 
     @classmethod
     def weaker_fields(cls) -> dict[str, FieldInfo]:
@@ -178,6 +201,13 @@ def _meant(value: Any, wanted: Any, *told: Any) -> Any:
     return str(value) if kind is str and type(value) is int else value  # a serial number, say
 
 
+@dataclasses.dataclass(frozen=True)
+class _Spelling:
+    """Current key -> the former one that the user wrote. It makes no two settings differ."""
+
+    keys: Mapping[str, str] = dataclasses.field(default_factory=dict, compare=False)
+
+
 class RoleSettings(Settings):
     """Base of each role's settings."""
 
@@ -186,6 +216,7 @@ class RoleSettings(Settings):
     elsewhere: ClassVar[Mapping[str, str]] = {}
     #: Keys with its prefix that another role has.
     others: ClassVar[Collection[str]] = ()
+    _spelling: _Spelling = PrivateAttr(default_factory=_Spelling)
 
     @classmethod
     def key(cls, field: str) -> str:
@@ -196,8 +227,30 @@ class RoleSettings(Settings):
     @classmethod
     @cache
     def setting_keys(cls) -> dict[str, str]:
-        """Full key -> field name, e.g. ``{"kafka_client_port": "client_port"}``."""
-        return {cls.key(field): field for field in cls.model_fields}
+        """Full key -> field name, e.g. ``{"kafka_client_port": "client_port"}``; former keys
+        too."""
+        fields = cls.model_fields.items()
+        return {cls.key(name): field for field, info in fields for name in names_of(field, info)}
+
+    @classmethod
+    def current_key(cls, field: str) -> str:
+        """Return the full key that the manual gives to the attribute *field*."""
+        return cls.key(cls.current_name(field))
+
+    @classmethod
+    @cache
+    def former_keys(cls) -> dict[str, str]:
+        """Former full key -> current one."""
+        return {cls.key(old): cls.key(new) for old, new in cls.former_names().items()}
+
+    @property
+    def spelling(self) -> Mapping[str, str]:
+        """Current key -> former one, of the settings that were given by a former key."""
+        return self._spelling.keys
+
+    def as_written(self, message: str) -> str:
+        """Return a message about these settings with the keys that the user wrote."""
+        return respell(message, self.spelling)
 
     @classmethod
     def load(cls, data: Mapping[str, Any], host: str = "") -> Self:
@@ -205,19 +258,27 @@ class RoleSettings(Settings):
 
         :raises SettingsError: one line for each problem, naming host and key.
         """
-        known = cls.setting_keys()
+        known, former = cls.setting_keys(), cls.former_keys()
         problems = [
-            _unknown(key, known, host)
+            _unknown(key, known, host, former)
             for key in data
             if key.startswith(f"{cls.prefix}_") and key not in {*known, *cls.others}
         ]
-        values = {field: data[key] for key, field in known.items() if key in data}
+        spelling = {new: old for old, new in former.items() if old in data}
+        # pyinfra has merged group_data, the inventory and --data by key, so precedence is lost.
+        problems += [
+            f"{_where(host)}{both_given(new, old)} (see group_data, the inventory and --data)"
+            for new, old in spelling.items()
+            if new in data
+        ]
+        values = {cls.current_name(field): data[key] for key, field in known.items() if key in data}
         try:
             settings = cls.model_validate(values)
         except ValidationError as error:
-            problems += [cls._problem(host, item) for item in error.errors()]
+            problems += [respell(cls._problem(host, item), spelling) for item in error.errors()]
         if problems:
             raise SettingsError("\n".join(problems))
+        settings._spelling = _Spelling(spelling)
         return settings
 
     @classmethod
@@ -288,6 +349,7 @@ def unknown_keys(
     known = {key for role in roles for key in role.setting_keys()}
     accepted = known | set(allowed)
     elsewhere = {name: own for role in roles for name, own in role.elsewhere.items()}
+    elsewhere |= {old: new for role in roles for old, new in role.former_keys().items()}
     return [
         _unknown(key, accepted, host, elsewhere)
         for key in data

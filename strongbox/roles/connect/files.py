@@ -40,7 +40,7 @@ def group(cluster: str) -> str:
 
 
 def rights(cluster: str) -> list[str]:
-    """Of its workers in Kafka, as `access_rights` has them."""
+    """Of its workers in Kafka, as `access_acls` has them."""
     name = group(cluster)
     return [
         f"Read group {name}",

@@ -100,7 +100,7 @@ def _topics(names: Collection[str]) -> dict[str, str]:
 
 
 def rights(name: str, item: Connector, group: str) -> list[str]:
-    """Beside those on its topics, in the words of `access_rights`."""
+    """Beside those on its topics, in the words of `access_acls`."""
     if item.is_sink:
         return [f"Read group connect-{name}", *item.may]
     return [

@@ -6,7 +6,7 @@ import re
 from itertools import chain
 from typing import Annotated, ClassVar, Self
 
-from pydantic import AfterValidator, BeforeValidator, Field, model_validator
+from pydantic import AfterValidator, AliasChoices, BeforeValidator, Field, model_validator
 from typing_extensions import override
 
 from strongbox.roles.common import kafka_configs, secret_source
@@ -99,7 +99,7 @@ def _with_class(value: object) -> object:
 
 
 class Connector(Settings):
-    """``produces``, ``consumes`` and ``may`` are as in `access_rights`."""
+    """``produces``, ``consumes`` and ``may`` are as in `access_acls`."""
 
     class_name: Annotated[str, AfterValidator(_class)]
     plugin: str = ""
@@ -195,7 +195,7 @@ class ConnectorsSettings(RoleSettings):
         default={},
         description="Connectors by name. Each has `class`, `plugin` of `connect_plugins`, "
         "`tasks`, `settings` by the connector's own names, what it `produces` or `consumes` and "
-        "further rights (`may`), as in `access_rights`. `secrets` are settings that come from "
+        "further rights (`may`), as in `access_acls`. `secrets` are settings that come from "
         'a file or command on the operator\'s machine, such as {"database.password": {"command": '
         '"pass show shop-db"}}. With `"encrypted": True` no broker sees its messages. See '
         "`strongbox help connect`.",
@@ -205,6 +205,7 @@ class ConnectorsSettings(RoleSettings):
         description="Whether connectors that nobody declared are deleted. Otherwise they stay.",
     )
     places: str = Field(
+        validation_alias=AliasChoices("offsets", "places"),
         default="",
         description="Folder with the places of connectors that come from other workers, for one "
         "run of deploys/connectors.py. See `strongbox help connect`.",

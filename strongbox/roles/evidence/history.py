@@ -11,6 +11,7 @@ from functools import cached_property
 from itertools import groupby
 from typing import NamedTuple
 
+from strongbox.roles.common.aliases import respell
 from strongbox.roles.evidence.kept import Kept, KeptAnswer, KeptClaim
 from strongbox.roles.evidence.model import Outcome, setting_of, worst
 from strongbox.roles.evidence.report import page
@@ -140,6 +141,7 @@ class History:
     :param begins: the first day that it is about; the last is ``ends``.
     :param commits: those that changed a weaker setting, by its name, the latest first.
     :param uncommitted: why there are none, where that could not be told.
+    :param renamed: former key -> current one; a choice goes on when its setting changes its name.
     """
 
     reports: Sequence[Kept]
@@ -148,6 +150,7 @@ class History:
     ends: datetime.date
     commits: Mapping[str, Sequence[Commit]] = field(default_factory=dict)
     uncommitted: str = ""
+    renamed: Mapping[str, str] = field(default_factory=dict)
 
     @property
     def cluster(self) -> str:
@@ -194,7 +197,7 @@ class History:
     def choices(self) -> list[Choice]:
         found = [
             item
-            for item in _choices(self.reports)
+            for item in _choices(self.reports, self.renamed)
             if item.ended is None or item.ended.date() >= self.begins
         ]
         return sorted(found, key=lambda item: (item.ended is not None, item.setting))
@@ -358,18 +361,21 @@ def _went_on(course: Course, report: Kept, claim: KeptClaim, failing: set[str]) 
     course.seen.append((report.time, outcome))
 
 
-def _choices(reports: Sequence[Kept]) -> list[Choice]:
+def _choices(reports: Sequence[Kept], renamed: Mapping[str, str]) -> list[Choice]:
     found: list[Choice] = []
     now: dict[str, Choice] = {}
     for report in reports:
-        named = {_named(text): (text, hosts) for text, hosts in report.weaker_by_setting.items()}
+        named = {
+            respell(_named(text), renamed): (text, hosts)
+            for text, hosts in report.weaker_by_setting.items()
+        }
         for name, (text, hosts) in named.items():
             setting = setting_of(text)
             if name not in now:
                 now[name] = Choice(setting, text, hosts, report.time)
                 found.append(now[name])
             choice, why = now[name], report.accepted.get(setting, {})
-            choice.text, choice.hosts = text, hosts
+            choice.setting, choice.text, choice.hosts = setting, text, hosts
             choice.reason, choice.until = why.get("reason", ""), why.get("until", "")
         for name in now.keys() - named.keys():
             if not {*now[name].hosts} & {*report.left_out}:

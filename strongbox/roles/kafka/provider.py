@@ -9,7 +9,7 @@ from typing import Annotated
 
 from cryptography import x509
 from cryptography.hazmat.primitives.serialization import Encoding
-from pydantic import AfterValidator, Field
+from pydantic import AfterValidator, AliasChoices, Field
 
 from strongbox.roles.common.settings import HOSTNAME, WEAKER, Settings
 
@@ -76,7 +76,7 @@ class Provider(Settings):
     person_claim: Word = "preferred_username"
     person_client: Word | None = None
     scope: Annotated[str, AfterValidator(_words)] = ""
-    authorities: str = ""
+    authorities: str = Field(default="", validation_alias=AliasChoices("ca_file", "authorities"))
 
     def of_broker(self, authorities: Sequence[x509.Certificate]) -> Mapping[str, str]:
         """A broker's settings for tokens, by their names without listener and mechanism.

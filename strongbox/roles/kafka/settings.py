@@ -8,7 +8,7 @@ from dataclasses import dataclass, field
 from itertools import chain
 from typing import Annotated, Any, ClassVar, Literal, Self
 
-from pydantic import AfterValidator, BeforeValidator, Field, model_validator
+from pydantic import AfterValidator, AliasChoices, BeforeValidator, Field, model_validator
 
 from strongbox.roles.common import jvm, kafka_configs
 from strongbox.roles.common.java_host import ServiceSettings
@@ -316,6 +316,7 @@ class KafkaSettings(ServiceSettings):
         "kafka_default_replication_factor, or no broker could restart without refusing writes.",
     )
     allow_acks_from_one_copy: bool = Field(
+        validation_alias=AliasChoices("allow_acks_from_one_replica", "allow_acks_from_one_copy"),
         default=False,
         json_schema_extra=WEAKER,
         description="Weaker: permits kafka_min_insync_replicas = 1, so that a record may be "
@@ -404,7 +405,7 @@ class KafkaSettings(ServiceSettings):
         if least == 1 and not self.allow_acks_from_one_copy:
             raise ValueError(
                 "kafka_min_insync_replicas = 1 is refused: acknowledged records could be lost with "
-                "one broker; use 2, or set kafka_allow_acks_from_one_copy = True"
+                "one broker; use 2, or set kafka_allow_acks_from_one_replica = True"
             )
         return self
 

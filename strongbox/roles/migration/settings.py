@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import ClassVar
 
-from pydantic import Field
+from pydantic import AliasChoices, Field
 
 from strongbox.roles.common.settings import RoleSettings
 
@@ -13,6 +13,7 @@ class MigrateSettings(RoleSettings):
     prefix: ClassVar[str] = "migrate"
 
     back: bool = Field(
+        validation_alias=AliasChoices("rollback", "back"),
         default=False,
         description="deploys/migrate_to_kraft.py goes one phase back towards ZooKeeper, for one "
         "run: --data migrate_back=True.",

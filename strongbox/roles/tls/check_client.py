@@ -449,7 +449,7 @@ def ask(settings: dict[str, str], using: ssl.SSLContext, server: str, frame: byt
 
 def allowing(talk: Callable[[bytes], bytes], name: str, rights: object) -> str:
     """How somebody who was denied something is allowed more."""
-    declare = f"access_rights = { {name: rights} }"
+    declare = f"access_acls = { {name: rights} }"
     with suppress(FrameError):
         if not metadata(talk(describe_cluster())).partitions:
             return (

@@ -147,7 +147,7 @@ def of_authorities(
         elif problem == "expired":
             remedy = RECOVER
         else:
-            remedy = f"{RENEW} --data rotate=ca --data rotate_authority={name}"
+            remedy = f"{RENEW} --data rotate=ca --data rotate_ca={name}"
         label = f"{name} g{authority.generation}"
         yield Entry(Kind.AUTHORITY, "", label, certificate, due, problem, remedy if problem else "")
 

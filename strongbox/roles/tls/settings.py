@@ -7,7 +7,7 @@ from collections.abc import Mapping
 from enum import StrEnum
 from typing import Annotated, ClassVar, Literal, Self
 
-from pydantic import AfterValidator, BeforeValidator, Field, model_validator
+from pydantic import AfterValidator, AliasChoices, BeforeValidator, Field, model_validator
 
 from strongbox.roles.common.secret_source import Source, command_words
 from strongbox.roles.common.settings import Hostname, RoleSettings, Settings, disagreements
@@ -102,6 +102,7 @@ class TlsSettings(RoleSettings):
     prefix: ClassVar[str] = "tls"
 
     authority_dir: Annotated[str, AfterValidator(_not_empty)] = Field(
+        validation_alias=AliasChoices("ca_dir", "authority_dir"),
         default="ca",
         description="Folder on the operator's machine that holds the authorities: one subfolder "
         "for each cluster with certificates and encrypted keys. Safe to commit.",
@@ -128,7 +129,11 @@ class TlsSettings(RoleSettings):
         description="Type of new keys: ec-p256 (fast handshakes) or rsa-3072.",
     )
     authority_days: int = Field(
-        default=3650, ge=2, le=LONGEST_AUTHORITY, description="Days that a new authority lasts."
+        validation_alias=AliasChoices("ca_days", "authority_days"),
+        default=3650,
+        ge=2,
+        le=LONGEST_AUTHORITY,
+        description="Days that a new authority lasts.",
     )
     leaf_days: Annotated[int, AfterValidator(_leaf_days)] = Field(
         default=365,
@@ -177,7 +182,7 @@ class TlsSettings(RoleSettings):
             raise ValueError(f"{' and '.join(sources)} are set: the passphrase has one source")
         if self.leaf_days > self.authority_days:
             raise ValueError(
-                f"tls_leaf_days ({self.leaf_days}) is longer than tls_authority_days "
+                f"tls_leaf_days ({self.leaf_days}) is longer than tls_ca_days "
                 f"({self.authority_days}): a certificate cannot outlive its authority"
             )
         return self
@@ -207,7 +212,7 @@ def problems(hosts: Mapping[str, TlsSettings], hostnames: Mapping[str, str]) -> 
     """What cannot work across hosts; *hostnames* gives the name in each host's certificates."""
     found = []
     for field, who in disagreements(hosts, _CLUSTER_WIDE).items():
-        key = "tls_passphrase_*" if field == "passphrase_source" else f"tls_{field}"
+        key = "tls_passphrase_*" if field == "passphrase_source" else TlsSettings.current_key(field)
         found.append(
             f"{key} differs between {who}: set it once for the whole cluster, in group_data/all.py"
         )

@@ -8,6 +8,7 @@ from typing import Annotated, ClassVar, Literal
 
 from pydantic import AfterValidator, BeforeValidator, Field, model_validator
 
+from strongbox.roles.common.aliases import RenamedValue
 from strongbox.roles.common.settings import (
     HOSTNAME,
     WEAKER,
@@ -44,11 +45,6 @@ def _imds(value: str) -> str:
             "http://[fd00:ec2::254] on IPv6"
         )
     return value
-
-
-def _unlock(value: object) -> object:
-    # Its former name.
-    return "operator" if value == "controller" else value
 
 
 def _wipe(value: object) -> object:
@@ -121,10 +117,12 @@ class VolumesSettings(RoleSettings):
         description="Weaker: keeps everything on the root file system, whatever lies below it. For "
         "tests only; reported by every verification.",
     )
-    unlock: Annotated[Literal["operator", "boot"], BeforeValidator(_unlock)] = Field(
-        default="operator",
-        description="Who opens LUKS volumes after a reboot: `operator` (deploys/unlock.py; no "
-        "key rests on the host) or `boot` (the host itself, through a key service).",
+    unlock: Annotated[Literal["operator", "boot"], RenamedValue("controller", to="operator")] = (
+        Field(
+            default="operator",
+            description="Who opens LUKS volumes after a reboot: `operator` (deploys/unlock.py; no "
+            "key rests on the host) or `boot` (the host itself, through a key service).",
+        )
     )
     unlock_identity: str = Field(
         default="",
@@ -154,7 +152,9 @@ class VolumesSettings(RoleSettings):
         "be destroyed, for one run: --data volumes_wipe_confirm=HOST:SERIAL. Never in group_data.",
     )
 
-    rotate: Literal["volume", "recovery", "all"] = Field(
+    rotate: Annotated[
+        Literal["volume", "recovery", "all"], RenamedValue("volume", to="machine", keep_former=True)
+    ] = Field(
         default="volume",
         description="Which keys deploys/rotate_volume_keys.py makes anew, for one run: the machine "
         "keys (`volume`), the recovery keys, or both: --data volumes_rotate=all.",

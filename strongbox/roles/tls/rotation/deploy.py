@@ -124,8 +124,8 @@ def _to_replace(fleet: Fleet, authorities: Authorities) -> Sequence[AuthorityNam
     names = [name for name in fleet.settings.authority if name in authorities.generations]
     if not names:
         raise CertificateError(
-            f"rotate_authority: {fleet.first.cluster} has no authority of that name: choose of "
-            f"{', '.join(authorities.generations)}"
+            f"{fleet.settings.as_written('rotate_ca')}: {fleet.first.cluster} has no authority of "
+            f"that name: choose of {', '.join(authorities.generations)}"
         )
     fresh = now() - fleet.settings.fresh
     return [

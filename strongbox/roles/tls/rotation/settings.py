@@ -9,7 +9,7 @@ from enum import StrEnum
 from functools import partial
 from typing import Annotated, ClassVar, Self
 
-from pydantic import BeforeValidator, Field, model_validator
+from pydantic import AliasChoices, BeforeValidator, Field, model_validator
 
 from strongbox.roles.common.settings import Names, RoleSettings
 from strongbox.roles.tls.leaf import AuthorityName
@@ -54,9 +54,10 @@ class RotateSettings(RoleSettings):
         "certificates have expired (`recover`): --data rotate=leaf.",
     )
     authority: Annotated[tuple[AuthorityName, ...], BeforeValidator(_authorities)] = Field(
+        validation_alias=AliasChoices("ca", "authority"),
         default=tuple(AuthorityName),
         description="Which authorities rotate=ca replaces, and whose certificates rotate=leaf "
-        "renews, for one run: --data rotate_authority=zookeeper,cluster.",
+        "renews, for one run: --data rotate_ca=zookeeper,cluster.",
     )
     again_after_minutes: int = Field(
         default=60,
@@ -81,7 +82,7 @@ class RotateSettings(RoleSettings):
     def _authority_of_what(self) -> Self:
         if "authority" in self.model_fields_set and self.rotate not in (Rotate.LEAF, Rotate.CA):
             raise ValueError(
-                "rotate_authority says which ones: give --data rotate=ca to replace them, or "
+                "rotate_ca says which ones: give --data rotate=ca to replace them, or "
                 "--data rotate=leaf to renew their certificates"
             )
         return self
