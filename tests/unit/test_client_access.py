@@ -389,7 +389,7 @@ def test_a_verification_reports_that_others_sign_for_applications(site):
     site.write(kafka_listeners=company())
     lines = evidence.weaker(site.cluster("cluster.py").nodes["kafka1"])
     assert "kafka_listeners: COMPANY: issuers = 'company.pem'" in [
-        line.partition(": whoever")[0] for line in lines
+        line.partition(": the listener")[0] for line in lines
     ]
 
 

@@ -107,7 +107,7 @@ def test_a_provider_s_tokens_are_refused_with_a_reason(changes, reason):
 def test_a_provider_is_reported_as_weaker():
     settings = load(kafka_listeners={"STAFF": staff()})
     (line,) = evidence.weaker(SimpleNamespace(kafka=settings))
-    assert line.startswith(f"kafka_listeners: STAFF: provider: issuer = {LOGIN!r}: whoever runs")
+    assert line.startswith(f"kafka_listeners: STAFF: provider: issuer = {LOGIN!r}: the listener")
 
 
 def test_a_subject_is_taken_as_openssl_prints_it_and_listed_as_java_does():

@@ -59,24 +59,58 @@ def _as_listed(name: str, value: str) -> str:
 
 
 class Topic(Settings):
-    partitions: Annotated[int, Field(ge=1, le=100_000)] | None = None
-    replicas: Annotated[int, Field(ge=1, le=100)] | None = None
+    partitions: Annotated[int, Field(ge=1, le=100_000)] | None = Field(
+        default=None, description="Number of partitions. Default: that of the brokers."
+    )
+    replicas: Annotated[int, Field(ge=1, le=100)] | None = Field(
+        default=None, description="Replication factor. Default: kafka_default_replication_factor."
+    )
     settings: Annotated[
         dict[str, str], BeforeValidator(kafka_configs.values), AfterValidator(settings_of_topic)
-    ] = Field(default={})
+    ] = Field(
+        default={},
+        description="Topic properties by their Kafka names, such as retention.ms. They can also "
+        "be written directly next to `partitions`.",
+    )
 
 
 class Application(Settings):
     """``produces`` and ``consumes`` give what `kafka-cli acls` gives with ``--producer`` and
     ``--consumer``."""
 
-    produces: tuple[str, ...] = Field(default=(), strict=False)
-    consumes: tuple[str, ...] = Field(default=(), strict=False)
-    groups: tuple[str, ...] | None = Field(default=None, strict=False)
-    transactions: tuple[str, ...] = Field(default=(), strict=False)
-    idempotent: bool = False
-    may: tuple[str, ...] = Field(default=(), strict=False)
-    may_not: tuple[str, ...] = Field(default=(), strict=False)
+    produces: tuple[str, ...] = Field(
+        default=(),
+        strict=False,
+        description="Topics that the principal may write to: the ACLs of `kafka-acls --producer`. "
+        "A trailing `*` makes a prefixed ACL.",
+    )
+    consumes: tuple[str, ...] = Field(
+        default=(),
+        strict=False,
+        description="Topics that the principal may read: the ACLs of `kafka-acls --consumer`. A "
+        "trailing `*` makes a prefixed ACL.",
+    )
+    groups: tuple[str, ...] | None = Field(
+        default=None,
+        strict=False,
+        description="Consumer groups that the principal may use. Default, with `consumes`: the "
+        "group with the principal's name.",
+    )
+    transactions: tuple[str, ...] = Field(
+        default=(), strict=False, description="Transactional IDs that the principal may use."
+    )
+    idempotent: bool = Field(
+        default=False, description="Add the IdempotentWrite ACL on the cluster."
+    )
+    may: tuple[str, ...] = Field(
+        default=(),
+        strict=False,
+        description="Other ALLOW ACLs, such as `Describe, DescribeConfigs topic orders-*` or "
+        "`Read group etl from 192.0.2.7`.",
+    )
+    may_not: tuple[str, ...] = Field(
+        default=(), strict=False, description="DENY ACLs, in the same form as `may`."
+    )
 
     @model_validator(mode="after")
     def _usable(self) -> Self:
@@ -181,33 +215,33 @@ class AccessSettings(RoleSettings):
         dict[str, Annotated[Topic, BeforeValidator(_topic)]], AfterValidator(_topics)
     ] = Field(
         default={},
-        description="Topics by name, each with `partitions`, `replicas` and settings by Kafka's "
-        'names, such as {"orders": {"partitions": 12, "retention.ms": 604800000}}. What is left '
-        "out is the brokers' default. See `strongbox help rights`.",
+        description='Topics by name, such as `{"orders": {"partitions": 12, "retention.ms": '
+        "604800000}}`. Omitted values take the brokers' defaults. See `strongbox help rights`.",
     )
     rights: Annotated[dict[str, Application], AfterValidator(_principals)] = Field(
-        validation_alias=AliasChoices("acls", "rights"),
         default={},
-        description="Who may do what, by the name of the application, user or operator, such as "
-        '{"billing": {"consumes": ["orders"]}}. Writers and readers of `messages_topics` are '
-        "allowed that already.",
+        validation_alias=AliasChoices("acls", "rights"),
+        description="ACLs (authorization) by principal, which is an application, a user or an "
+        'operator, such as `{"billing": {"consumes": ["orders"]}}`. The writers and readers in '
+        "messages_topics get their ACLs automatically.",
     )
     quotas: Annotated[dict[str, dict[str, float]], AfterValidator(_quotas)] = Field(
         default={},
-        description="Limits by Kafka's names for a user, USER/CLIENT_ID, /CLIENT_ID or ip:ADDRESS, "
-        'such as {"billing": {"consumer_byte_rate": 10_000_000}}.',
+        description="Client quotas by their Kafka names, for a USER, USER/CLIENT_ID, /CLIENT_ID "
+        'or ip:ADDRESS, such as `{"billing": {"consumer_byte_rate": 10_000_000}}`.',
     )
     complete: Annotated[
         tuple[str, ...], AfterValidator(_parts), _ACLS, BeforeValidator(split_names)
     ] = Field(
         default=(),
-        description=f"Of which nothing else may be, of {', '.join(PARTS)}: other rights and quotas "
-        "are then removed, and other topics told.",
+        description="Which of `topics`, `acls` and `quotas` are declared completely. Undeclared "
+        "ACLs and quotas are then removed. With `topics`, undeclared properties of declared "
+        "topics are removed, and undeclared topics are reported.",
     )
     delete_topics: Names = Field(
         default=(),
-        description="Topics to delete with all their messages, for one run: "
-        "--data access_delete_topics=NAME",
+        description="Topics to delete, with all their records. For one run: --data "
+        "access_delete_topics=NAME.",
     )
 
     @model_validator(mode="after")

@@ -13,24 +13,24 @@ class AdoptSettings(RoleSettings):
     prefix: ClassVar[str] = "adopt"
 
     back: bool = Field(
-        validation_alias=AliasChoices("rollback", "back"),
         default=False,
-        description="deploys/adopt.py goes one phase back towards the brokers that somebody else "
-        "installed, for one run: --data adopt_back=True.",
+        validation_alias=AliasChoices("rollback", "back"),
+        description="Roll the takeover back by one phase, towards the old brokers. For one run of "
+        "deploys/adopt.py: --data adopt_rollback=True.",
     )
     finalise: str = Field(
         default="",
-        description="The cluster in which deploys/adopt.py may do what cannot be undone, for one "
-        "run: --data adopt_finalise=CLUSTER. Never in group_data.",
+        description="Confirms the cluster in which deploys/adopt.py may take steps that cannot be "
+        "rolled back. For one run, never in group_data: --data adopt_finalise=CLUSTER.",
     )
     quiet_hours: float = Field(
         default=24,
         ge=0,
-        description="For how long nobody must have spoken plaintext before deploys/adopt.py closes "
-        "the old ports. Name more than the longest pause of any application.",
+        description="Hours without plaintext clients before deploys/adopt.py closes the old "
+        "ports. Choose more than the longest idle period of any application.",
     )
     replace: int | None = Field(
         default=None,
-        description="Number of an old broker that deploys/adopt.py empties, so that its host can "
-        "be installed anew, for one run: --data adopt_replace=1.",
+        description="ID of an old broker that deploys/adopt.py drains, so that its host can be "
+        "reinstalled. For one run: --data adopt_replace=1.",
     )

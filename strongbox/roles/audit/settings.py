@@ -39,45 +39,49 @@ class AuditSettings(RoleSettings):
 
     siem: Annotated[str, AfterValidator(_receiver)] = Field(
         default="",
-        description="Who gets the records: relp://HOST:PORT, or syslog://HOST:PORT for a receiver "
-        "without RELP; both are TLS. When empty, they stay on the hosts. See "
+        description="SIEM that receives the audit log: relp://HOST:PORT, or syslog://HOST:PORT if "
+        "it does not support RELP. Both use TLS. If empty, audit events stay on the hosts. See "
         "`strongbox help audit`.",
     )
     siem_authority: str = Field(
-        validation_alias=AliasChoices("siem_ca_file", "siem_authority"),
         default="",
-        description="PEM file on the operator's machine with the authorities that may have signed "
-        "the receiver's certificate, which must name it. When empty, those count that the host's "
-        "system trusts.",
+        validation_alias=AliasChoices("siem_ca_file", "siem_authority"),
+        description="PEM file on the operator's machine with the CAs that verify the SIEM's "
+        "certificate, which must include the SIEM's host name. Default: the host's system trust "
+        "store.",
     )
     identity: str = Field(
         default="",
-        description="PEM file on the operator's machine with the certificate and the key that "
-        "hosts show the receiver; `{host}` in it is the host's `common_hostname`. When empty, each "
-        "host has a certificate of the authority `cluster` for that.",
+        description="PEM file on the operator's machine with the client certificate and key that "
+        "hosts present to the SIEM. `{host}` in the path is replaced by common_hostname. Default: "
+        "a certificate from the `cluster` CA for each host.",
     )
     period_s: Annotated[int, Field(ge=10, le=86_400)] = Field(
         default=900,
-        description="Seconds after which brokers record how often each application has used a "
-        "topic. The first use, each change, refusal and login is recorded at once.",
+        description="Interval in seconds at which brokers log how often each principal has used a "
+        "topic. First uses, changes, denials and logins are logged immediately, up to a limit for "
+        "each interval.",
     )
     describes: bool = Field(
-        default=False, description="Whether questions about topics and groups are recorded too."
+        default=False,
+        description="Also log requests that only describe topics and consumer groups.",
     )
     keep_days: Annotated[int, Field(ge=1, le=3650)] = Field(
         default=365,
-        description="Days that records stay on the host, compressed once they have arrived.",
+        description="Retention of audit events on the host, in days, as long as they fit into "
+        "audit_keep_gib. Delivered events are compressed.",
     )
     keep_gib: Annotated[float, Field(ge=0.1, le=1000)] = Field(
         default=10,
-        description="GiB that they take at most, and never more than a tenth of the volume. The "
-        "oldest that have arrived go first; when there are none, new ones are counted as lost.",
+        description="Maximum size of the audit log on the host, in GiB; never more than a tenth "
+        "of the volume. The oldest delivered events are deleted first. If there are none, new "
+        "events are dropped and counted as lost.",
     )
     found: Annotated[tuple[str, ...], AfterValidator(_search), BeforeValidator(_words)] = Field(
         default=(),
-        description="Command on the operator's machine that prints the record with the ID in place "
-        "of `{id}` if the receiver has it, so that deploys/verify.py sees its own arrive. No shell "
-        "runs it. Example: siem-search {id}",
+        description="Command on the operator's machine that searches the SIEM for the event with "
+        "the ID `{id}` and prints it, such as `siem-search {id}`. deploys/verify.py uses it to "
+        "check delivery. It runs without a shell.",
     )
 
     @property

@@ -125,19 +125,20 @@ class ServiceSettings(RoleSettings):
     unit: ClassVar[str]  # of systemd; the account has the same name
 
     archive: Annotated[str, AfterValidator(check_source)] = Field(
-        description="Archive with libs/ of the software, laid out like Apache's: a path on the "
-        "operator's machine, or an https URL that each host fetches."
+        description="Kafka archive to install, which selects the version: a path on the "
+        "operator's machine, or an https URL that each host downloads. It must be laid out like "
+        "Apache's, with libs/."
     )
     archive_sha512: Annotated[str, AfterValidator(check_digest)] | None = Field(
         default=None,
-        description="SHA-512 of the archive: 128 hex digits, or a file in the format of sha512sum "
-        "or of Apache's .sha512. When not set, the file beside the archive.",
+        description="SHA-512 checksum of the archive: 128 hex digits, or a file in the format of "
+        "sha512sum or of Apache's .sha512 files. Default: the checksum file next to the archive.",
     )
     jvm_options: Annotated[tuple[str, ...], AfterValidator(jvm.options)] = Field(
         default=(),
         strict=False,
-        description="More options for Java. Those that open a port, write memory to disk or change "
-        "TLS are refused, and so are agents.",
+        description="Additional JVM options. Java agents are refused, as are options that open a "
+        "port (such as JMX), write memory to disk or change TLS.",
     )
 
 

@@ -391,32 +391,36 @@ class CommonSettings(RoleSettings):
     prefix: ClassVar[str] = "common"
 
     cluster: Annotated[str, AfterValidator(_cluster)] = Field(
-        description="Name of the cluster. It is in every certificate's subject (O=) and in the "
-        "names of the authorities and part of each volume's identity, so it can never change."
+        description="Name of the cluster. It is part of the subject of every certificate (O=), of "
+        "the names of the CAs and of each volume's identity, so it cannot be changed later."
     )
     hostname: Hostname = Field(
-        description="Name under which the other hosts and the clients reach this host. "
-        "It is in the certificates, in advertised.listeners and part of each volume's identity: a "
-        "host with volumes keeps it."
+        description="DNS name by which clients and the other hosts reach this host. It is used in "
+        "certificates and in advertised.listeners, and is part of each volume's identity, so a "
+        "host with volumes cannot change it."
     )
     addresses: tuple[Address, ...] = Field(
         default=(),
         strict=False,
-        description="IP addresses of this host that its certificates name too. Each server of an "
-        "ensemble needs them, as the others see where a connection comes from, not its name.",
+        description="IP addresses of this host, added to its certificates as SANs. ZooKeeper "
+        "servers need them, because their peers verify the source address of a connection, not a "
+        "name.",
     )
     base_dir: ServiceFolder = Field(
         default="/srv/strongbox",
-        description="Folder on the encrypted volume that holds data, keys, logs and temporary "
-        "files of each role.",
+        description="Directory on the encrypted volume for the data, keys, logs and temporary "
+        "files of each service.",
     )
     packages: Annotated[tuple[str, ...], AfterValidator(_packages)] = Field(
         default=(Need.JAVA.value, Need.OPENSSL.value, Need.CURL.value, Need.PYTHON.value),
         strict=False,
-        description="Packages that every host needs, as NAME, NAME:ARCHITECTURE, "
-        "NAME=VERSION, or NAME|NAME for the first that the host's release has; missing ones are "
-        "installed. `java` is the release's own Java 21, or 17 where it has no other; a host that "
-        "has 17 keeps it. curl fetches archives that are given by URL; "
-        "openssl and python3 ask brokers whether they serve and may restart, so they must be here.",
+        description="Packages to install on every host if they are missing: NAME, "
+        "NAME:ARCHITECTURE, NAME=VERSION, or NAME|NAME for the first one that the distribution "
+        "offers. `java` means the distribution's Java 21, or 17 if it has no other; a host that "
+        "has 17 keeps it. curl downloads archives that are given by URL. openssl and python3 are "
+        "required for the brokers' health checks.",
     )
-    java: RemotePath = Field(default="/usr/bin/java", description="The Java launcher, 17 or later.")
+    java: RemotePath = Field(
+        default="/usr/bin/java",
+        description="Path of the Java launcher (JDK or JRE), version 17 or later.",
+    )

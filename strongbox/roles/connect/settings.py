@@ -49,27 +49,28 @@ class ConnectSettings(ServiceSettings):
 
     port: Port = Field(
         default=8083,
-        description="REST port for operators and the other workers; mutual TLS 1.3.",
+        description="Port of the REST API, for operators and the other workers; mTLS 1.3.",
     )
     heap: Annotated[str, AfterValidator(jvm.heap(_LEAST_HEAP_MIB))] = Field(
-        default="1g", description="Java heap, such as 512m or 2g; all connectors share it."
+        default="1g",
+        description="JVM heap size, such as 512m or 2g. All connectors on a worker share it.",
     )
     start_timeout_s: Annotated[int, Field(ge=10, le=3600)] = Field(
         default=180,
-        description="Seconds after which a worker that was started counts as not coming back; "
-        "six times as many while its process is at work.",
+        description="Timeout in seconds for a worker to become ready after a start. It is six "
+        "times as long while the process is still busy.",
     )
     rebalance_delay_s: Annotated[int, Field(ge=0, le=3600)] = Field(
         default=0,
-        description="Seconds for which the tasks of a worker that has gone wait for it. With 0 "
-        "the others take them over at once.",
+        description="Seconds to wait for a lost worker before its tasks are reassigned "
+        "(scheduled.rebalance.max.delay.ms). With 0, the other workers take them over immediately.",
     )
     config: Annotated[
         dict[str, str], BeforeValidator(kafka_configs.values), AfterValidator(_checked)
     ] = Field(
         default={},
-        description="More settings of workers by their Kafka names, such as "
-        '{"offset.flush.interval.ms": 10000}. What the role sets itself is refused.',
+        description="Additional worker properties by their Kafka names, such as "
+        '`{"offset.flush.interval.ms": 10000}`. Properties that strongbox manages are refused.',
     )
 
     @classmethod

@@ -54,14 +54,20 @@ def _settings(values: dict[str, str]) -> dict[str, str]:
 
 
 class SecretFrom(Settings):
-    """Where the operator's machine has a secret.
+    """Where the operator's machine has a secret."""
 
-    ``as_file``: the setting is to name a file with it.
-    """
-
-    file: str = ""
-    command: Annotated[tuple[str, ...], BeforeValidator(command_words)] = ()
-    as_file: bool = False
+    file: str = Field(
+        default="",
+        description="File on the operator's machine with the secret. Set either this or `command`.",
+    )
+    command: Annotated[tuple[str, ...], BeforeValidator(command_words)] = Field(
+        default=(), description="Command on the operator's machine that prints the secret."
+    )
+    as_file: bool = Field(
+        default=False,
+        description="Set the property to the path of a file that holds the secret, as for a key, "
+        "instead of to the secret itself.",
+    )
 
     @model_validator(mode="after")
     def _one(self) -> Self:
@@ -101,17 +107,42 @@ def _with_class(value: object) -> object:
 class Connector(Settings):
     """``produces``, ``consumes`` and ``may`` are as in `access_acls`."""
 
-    class_name: Annotated[str, AfterValidator(_class)]
-    plugin: str = ""
-    tasks: int = Field(default=1, ge=1, le=1000)
-    produces: tuple[str, ...] = Field(default=(), strict=False)
-    consumes: tuple[str, ...] = Field(default=(), strict=False)
-    may: tuple[str, ...] = Field(default=(), strict=False)
-    secrets: Annotated[dict[str, SecretFrom], AfterValidator(_secrets)] = Field(default={})
-    encrypted: bool = False
+    class_name: Annotated[str, AfterValidator(_class)] = Field(
+        title="class", description="Full name of the connector's Java class (connector.class)."
+    )
+    plugin: str = Field(
+        default="",
+        description="Name of a plugin in connect_plugins. Leave it out for Kafka's own connectors.",
+    )
+    tasks: int = Field(default=1, ge=1, le=1000, description="Maximum number of tasks (tasks.max).")
+    produces: tuple[str, ...] = Field(
+        default=(),
+        strict=False,
+        description="Topics that the connector writes to, as in access_acls.",
+    )
+    consumes: tuple[str, ...] = Field(
+        default=(),
+        strict=False,
+        description="Topics that the connector reads, as in access_acls. This makes it a sink.",
+    )
+    may: tuple[str, ...] = Field(
+        default=(), strict=False, description="Other ACLs of the connector, as in access_acls."
+    )
+    secrets: Annotated[dict[str, SecretFrom], AfterValidator(_secrets)] = Field(
+        default={},
+        description="Connector properties whose values are secret, each with its source, such as "
+        '`{"database.password": {"command": "pass show shop-db"}}`.',
+    )
+    encrypted: bool = Field(
+        default=False,
+        description="Use message encryption, so that brokers cannot read the connector's records.",
+    )
     settings: Annotated[
         dict[str, str], BeforeValidator(kafka_configs.values), AfterValidator(_settings)
-    ] = Field(default={})
+    ] = Field(
+        default={},
+        description="Other connector properties, by the names in the connector's documentation.",
+    )
 
     @model_validator(mode="after")
     def _usable(self) -> Self:
@@ -152,13 +183,16 @@ def _copied(topics: tuple[str, ...]) -> tuple[str, ...]:
 
 
 class Mirror(Settings):
-    """What is copied from another cluster to here.
+    """What is mirrored from another cluster to this one."""
 
-    ``bundle``: folder with an identity there, which `strongbox mirror` or `strongbox client` wrote.
-    """
-
-    bundle: str = Field(min_length=1)
-    topics: Annotated[tuple[str, ...], AfterValidator(_copied)] = Field(strict=False, min_length=1)
+    bundle: str = Field(
+        min_length=1,
+        description="Directory with a client bundle for the source cluster, as `strongbox mirror` "
+        "writes it.",
+    )
+    topics: Annotated[tuple[str, ...], AfterValidator(_copied)] = Field(
+        strict=False, min_length=1, description="Topics to mirror. A trailing `*` matches a prefix."
+    )
 
 
 def names_of_mirror(cluster: str) -> tuple[str, str]:
@@ -167,8 +201,15 @@ def names_of_mirror(cluster: str) -> tuple[str, str]:
 
 
 class Plugin(Settings):
-    archive: Annotated[str, AfterValidator(check_source)]
-    archive_sha512: Annotated[str, AfterValidator(check_digest)] | None = None
+    archive: Annotated[str, AfterValidator(check_source)] = Field(
+        description="A gzipped tar file with one directory of jars: a path on the operator's "
+        "machine, or an https URL."
+    )
+    archive_sha512: Annotated[str, AfterValidator(check_digest)] | None = Field(
+        default=None,
+        description="SHA-512 checksum of the archive. Default: the checksum file next to the "
+        "archive.",
+    )
 
 
 def _connectors(values: dict[str, Connector]) -> dict[str, Connector]:
@@ -192,36 +233,29 @@ class ConnectorsSettings(RoleSettings):
     connectors: Annotated[
         dict[str, Annotated[Connector, BeforeValidator(_with_class)]], AfterValidator(_connectors)
     ] = Field(
-        default={},
-        description="Connectors by name. Each has `class`, `plugin` of `connect_plugins`, "
-        "`tasks`, `settings` by the connector's own names, what it `produces` or `consumes` and "
-        "further rights (`may`), as in `access_acls`. `secrets` are settings that come from "
-        'a file or command on the operator\'s machine, such as {"database.password": {"command": '
-        '"pass show shop-db"}}. With `"encrypted": True` no broker sees its messages. See '
-        "`strongbox help connect`.",
+        default={}, description="Kafka Connect connectors by name. See `strongbox help connect`."
     )
     complete: bool = Field(
-        default=False,
-        description="Whether connectors that nobody declared are deleted. Otherwise they stay.",
+        default=False, description="Delete every connector that is not declared."
     )
     places: str = Field(
-        validation_alias=AliasChoices("offsets", "places"),
         default="",
-        description="Folder with the places of connectors that come from other workers, for one "
-        "run of deploys/connectors.py. See `strongbox help connect`.",
+        validation_alias=AliasChoices("offsets", "places"),
+        description="Directory with the offsets, as CONNECTOR.json, of connectors that move here "
+        "from other workers. For one run of deploys/connectors.py: --data "
+        "connectors_offsets=DIRECTORY. See `strongbox help connect`.",
     )
     plugins: Annotated[dict[str, Plugin], AfterValidator(_plugins)] = Field(
         default={},
-        description="What workers run beside Kafka's own connectors, by names of yours, such as "
-        '{"debezium": {"archive": "dist/debezium-postgres.tar.gz"}}: a gzipped tar file with one '
-        "folder of jars. Its SHA-512 lies beside it, or is `archive_sha512`.",
+        description="Plugins to install on the workers, by names that you choose, such as "
+        '`{"debezium": {"archive": "dist/debezium-postgres.tar.gz"}}`.',
     )
 
     mirrors: dict[str, Mirror] = Field(
         default={},
-        description="Topics that MirrorMaker copies to here, by the other cluster's name, such as "
-        '{"payments": {"bundle": "mirror/payments/mirror", "topics": ["orders"]}}. The bundle is '
-        "an identity there, which `strongbox mirror` writes. See `strongbox help other-site`.",
+        description="Topics that MirrorMaker 2 mirrors to this cluster for disaster recovery, by "
+        'the name of the source cluster, such as `{"payments": {"bundle": '
+        '"mirror/payments/mirror", "topics": ["orders"]}}`. See `strongbox help other-site`.',
     )
 
     @classmethod

@@ -43,26 +43,25 @@ class ControllerSettings(ServiceSettings):
     unit: ClassVar[str] = "kafka-controller"
 
     id: Annotated[int, Field(ge=0, le=2**31 - 1)] = Field(
-        description="Number of this controller, different on each, and from every "
-        "kafka_broker_id. Its data carries it, so it cannot change later. Only a host that "
-        "replaces a lost controller gets its id."
+        description="Node ID of this KRaft controller, unique among controllers and brokers. It "
+        "is stored with the data and cannot be changed later. Reuse an ID only on a host that "
+        "replaces a lost controller."
     )
     port: Port = Field(
-        default=9096,
-        description="Port for brokers, operators and the other controllers; mutual TLS 1.3.",
+        default=9096, description="Port for brokers, operators and the other controllers; mTLS 1.3."
     )
     listener: Annotated[str, Field(pattern=r"^[A-Z][A-Z0-9]{0,30}$")] = Field(
         default=CONTROLLER,
-        description="Name of the listener at that port. Another one for controllers that take over "
-        "from those of somebody else, as `strongbox adopt` says; it cannot change later.",
+        description="Name of the controller listener. Set another name only if `strongbox adopt` "
+        "says so, when these controllers take over from existing ones. It cannot be changed later.",
     )
     heap: Annotated[str, AfterValidator(jvm.heap(_LEAST_HEAP_MIB))] = Field(
-        default="512m", description="Java heap, such as 512m or 2g."
+        default="512m", description="JVM heap size, such as 512m or 2g."
     )
     start_timeout_s: Annotated[int, Field(ge=10, le=3600)] = Field(
         default=120,
-        description="Seconds after which a controller that was started counts as not coming back; "
-        "six times as many while its process is at work.",
+        description="Timeout in seconds for a controller to become ready after a start. It is six "
+        "times as long while the process is still busy.",
     )
     _old: Collection[int] = PrivateAttr(())
 

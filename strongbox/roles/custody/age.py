@@ -64,18 +64,20 @@ class Age(Custodian):
     recipients: Recipients = Field(
         default=(),
         strict=False,
-        description="age recipients (public, age1…) under which keys are wrapped with `local`: one "
-        "for each operator or vault that must be able to unlock alone.",
+        description="With `local`: the age recipients (public keys, age1…) to which keys are "
+        "wrapped. List one for each operator or safe that must be able to unlock the volumes "
+        "alone.",
     )
     identity_file: str = Field(
         default="",
-        description="File on the operator's machine with the age identity that unwraps; mode "
-        "0600. With ~/ in front, each operator has one at home.",
+        description="File on the operator's machine with the age identity (private key) that "
+        "unwraps keys, mode 0600. Start the path with ~/ to give each operator their own.",
     )
     identity_command: Annotated[tuple[str, ...], BeforeValidator(command_words)] = Field(
         default=(),
-        description="Command that prints the age identity, as a list of words or as text, such as "
-        "`pass show kafka/age`; it runs without a shell, and only when a key must be unwrapped.",
+        description="Command that prints the age identity, as a list of words or a string, such "
+        "as `pass show kafka/age`. It runs without a shell, and only when a key has to be "
+        "unwrapped.",
     )
 
     @model_validator(mode="after")

@@ -42,19 +42,19 @@ class AwsKms(Custodian):
 
     kms_key: str = Field(
         default="",
-        description="ARN of the KMS key with `aws-kms` (arn:aws:kms:REGION:ACCOUNT:key/ID): not an "
-        "alias, which can come to mean another key.",
+        description="With `aws-kms`: ARN of the AWS KMS key (arn:aws:kms:REGION:ACCOUNT:key/ID). "
+        "An alias is not accepted, because it can be pointed at another key.",
     )
     kms_old_keys: tuple[str, ...] = Field(
         default=(),
         strict=False,
-        description="ARNs of KMS keys under which keys may still be wrapped: these are unwrapped "
-        "too, while nothing new is wrapped under them. For a change of custody_kms_key.",
+        description="ARNs of previous KMS keys, which are used only to unwrap. List the old key "
+        "here when you change custody_kms_key.",
     )
     kms_endpoint: str = Field(
         default="",
-        description="URL of the KMS endpoint when it is not the region's own, such as a VPC's; for "
-        "keys in the region of custody_kms_key.",
+        description="URL of a KMS endpoint to use instead of the regional one, such as a VPC "
+        "endpoint. It applies to keys in the region of custody_kms_key.",
     )
 
     @model_validator(mode="after")

@@ -101,21 +101,22 @@ class Custodian(RoleSettings):
 
     kind: str = Field(
         default="local",
-        description="Who can unwrap volume keys: `local` (operators who hold an age identity), "
-        "`aws-kms` (whoever the KMS key's policy lets), `kmip` (whoever a key platform such as "
-        "CipherTrust Manager lets) or `vault` (whoever a policy of Vault or OpenBao lets).",
+        description="Key management for the volumes, that is, who can unwrap their machine keys "
+        "and recovery keys: `local` (operators who hold an age identity), `aws-kms` (as the KMS "
+        "key policy permits), `kmip` (as a key manager such as CipherTrust Manager permits) or "
+        "`vault` (as a Vault or OpenBao policy permits).",
     )
     records_dir: str = Field(
         default="custody",
-        description="Folder on the operator's machine for wrapped recovery keys and sealed header "
-        "backups; safe to commit.",
+        description="Directory on the operator's machine for key backups: wrapped recovery keys "
+        "and encrypted LUKS header backups. It holds no secret in clear text and can be committed.",
     )
 
     try_days: int = Field(
         default=0,
         ge=0,
-        description="Days within which each who can unwrap keys has to try them with "
-        "deploys/try_keys.py; every verification then finds who has not. 0: not checked.",
+        description="Maximum number of days between recovery tests (deploys/try_keys.py) by each "
+        "key holder. deploys/verify.py reports a holder who is overdue. 0 turns the check off.",
     )
 
     def demand(self, field: str, form: re.Pattern[str], wanted: str) -> None:

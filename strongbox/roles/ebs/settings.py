@@ -39,11 +39,13 @@ Principals = Annotated[tuple[str, ...], AfterValidator(_principals)]
 class EbsVolume(Settings):
     """One EBS volume of a host, made when there is none with the host's tags."""
 
-    size_gib: int = Field(ge=1, le=65536, description="Size in GiB, from 1 (gp3) or 4 (io2).")
-    type: Literal["gp3", "io2"] = Field(default="gp3", description="Volume type.")
+    size_gib: int = Field(
+        ge=1, le=65536, description="Size in GiB: at least 1 for gp3 and 4 for io2."
+    )
+    type: Literal["gp3", "io2"] = Field(default="gp3", description="EBS volume type.")
     iops: int = Field(default=3000, ge=100, le=256000, description="Provisioned IOPS.")
     throughput_mib: int = Field(
-        default=125, ge=125, le=2000, description="Provisioned throughput in MiB/s; gp3 only."
+        default=125, ge=125, le=2000, description="Provisioned throughput in MiB/s. For gp3 only."
     )
 
     @model_validator(mode="after")
@@ -68,67 +70,66 @@ class EbsSettings(RoleSettings):
 
     instance: str = Field(
         default="",
-        description="Id of the host's EC2 instance (i-…), or empty for a host elsewhere, which "
-        "needs none of these settings.",
+        description="ID of the host's EC2 instance (i-…). Hosts outside AWS leave it empty and "
+        "need no `ebs_` setting.",
     )
-    region: str = Field(default="", description="AWS region of the instance and of the key.")
+    region: str = Field(default="", description="AWS region of the instance and of the KMS key.")
     volumes: dict[str, EbsVolume] = Field(
         default={},
         strict=False,
-        description="The host's EBS volumes by the names they have in volumes_layout: size_gib, "
-        "type (gp3 or io2), iops, throughput_mib.",
+        description="The host's EBS volumes, by their names in volumes_layout.",
     )
     kms_alias: str = Field(
         default="",
-        description="Alias of the KMS key; default alias/strongbox-CLUSTER-ebs. A key that is "
-        "missing is made.",
+        description="Alias of the KMS key that encrypts the volumes. The key is created if it "
+        "does not exist. Default: alias/strongbox-CLUSTER-ebs.",
     )
     kms_key: str = Field(
         default="",
-        description="ARN of the KMS key, once it is known: the run is then refused when the alias "
-        "names another.",
+        description="ARN of the KMS key, once it is known. If set, a run is refused when the "
+        "alias refers to another key.",
     )
     rotation_days: int = Field(
         default=365,
         ge=0,
         le=2560,
-        description="Days between rotations of the key's material, 90 to 2560; 0 leaves them to "
-        "others.",
+        description="Days between automatic rotations of the KMS key's material, 90 to 2560. With "
+        "0, strongbox does not manage rotation.",
     )
     key_administrators: Principals = Field(
         default=(),
         strict=False,
-        description="ARNs of the IAM roles that may change and delete the key, and never use it.",
+        description="ARNs of the IAM roles that may change and delete the KMS key, but not use it.",
     )
     key_users: Principals = Field(
         default=(),
         strict=False,
-        description="ARNs of the IAM roles that make and attach volumes (those that run "
-        "deploys/ebs.py, or start instances); they may use the key only through EC2.",
+        description="ARNs of the IAM roles that create and attach volumes, that is, run "
+        "deploys/ebs.py or start instances. They may use the key only through EC2.",
     )
     tags: dict[str, str] = Field(
         default={},
         strict=False,
-        description="More tags for the key and the volumes when they are made, such as a cost "
-        "centre.",
+        description="Additional tags, such as a cost centre, that the key and the volumes get "
+        "when they are created.",
     )
     encryption_by_default: bool = Field(
         default=False,
-        description="Also turn on EBS encryption by default under this key for the whole account "
-        "in this region: it changes what others' new volumes are encrypted with.",
+        description="Also turn on EBS encryption by default, with this key, for the whole account "
+        "in this region. This affects the new volumes of other users too.",
     )
     delete_old: str = Field(
         default="",
-        description="Id of a volume that deploys/ebs_reencrypt.py has replaced, to be deleted with "
-        "the snapshots it was copied through, for one run: --data ebs_delete_old=vol-…. Never in "
-        "group_data.",
+        description="ID of a volume that deploys/ebs_reencrypt.py has replaced, to delete it and "
+        "the snapshots that were used to copy it. For one run, never in group_data: --data "
+        "ebs_delete_old=vol-….",
     )
     wait_s: int = Field(
         default=600,
         ge=10,
         le=86400,
-        description="Seconds until a volume that is being made, attached or detached, or a change "
-        "that AWS does not show, counts as failed; a snapshot may take twelve times as long.",
+        description="Timeout in seconds for creating, attaching or detaching a volume, and for a "
+        "change to become visible in AWS. Snapshots get twelve times as long.",
     )
 
     @model_validator(mode="after")

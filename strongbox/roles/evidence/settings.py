@@ -37,8 +37,14 @@ def _day(value: object) -> str:
 class Accepted(Settings):
     """Why a weaker choice is right for now, and how long."""
 
-    reason: str = Field(min_length=1)
-    until: Annotated[str, BeforeValidator(_day)] = ""
+    reason: str = Field(
+        min_length=1, description="Why the weaker setting is accepted. Reports show it."
+    )
+    until: Annotated[str, BeforeValidator(_day)] = Field(
+        default="",
+        description="Last day of the exception, such as 2027-03-31. After it, deploys/verify.py "
+        "reports a finding while the setting is in force.",
+    )
 
     def has_ended(self, today: datetime.date) -> bool:
         return bool(self.until) and today > datetime.date.fromisoformat(self.until)
@@ -50,25 +56,24 @@ class EvidenceSettings(RoleSettings):
     dir: str = Field(
         default="evidence",
         min_length=1,
-        description="Folder on the operator's machine in which deploys/verify.py keeps its "
-        "reports, one folder for each run.",
+        description="Directory on the operator's machine for the compliance reports of "
+        "deploys/verify.py, with a subdirectory for each run.",
     )
     requirements: Annotated[Names, AfterValidator(_texts)] = Field(
         default=("pci-dss", "hipaa", "nist-800-53"),
         strict=False,
-        description=f"Texts that the company answers to, by which reports are grouped: "
-        f"{', '.join(TEXTS)}.",
+        description=f"Compliance frameworks by which reports are grouped: {', '.join(TEXTS)}.",
     )
     accepted: dict[str, Accepted] = Field(
         default_factory=dict,
-        description="Why weaker settings are right for now: each with a `reason`, and the last day "
-        "(`until`, such as 2027-03-31), after which every verification finds it.",
+        description="Accepted exceptions: for each weaker setting, by its name, a reason and an "
+        "optional expiry date.",
     )
     open_ports: Annotated[tuple[str, ...], AfterValidator(_ports)] = Field(
         default=(),
         strict=False,
-        description="Ports that may be open on the host beside those of SSH and strongbox, such as "
-        "tcp/9100 of a monitoring agent.",
+        description="Ports that may be open on the host in addition to those of SSH and "
+        "strongbox, such as tcp/9100 for a monitoring agent.",
     )
     allow_crashes: bool = Field(
         default=False,
@@ -78,6 +83,6 @@ class EvidenceSettings(RoleSettings):
     )
     prove: str = Field(
         default="",
-        description="The cluster whose brokers may crash in this run of deploys/prove.py; "
-        "`strongbox prove` sets it. Never in group_data.",
+        description="Confirms the cluster whose brokers deploys/prove.py may crash. `strongbox "
+        "prove` sets it for one run; never set it in group_data.",
     )

@@ -15,43 +15,48 @@ class HardeningSettings(RoleSettings):
     kernel_unprotected: bool = Field(
         default=False,
         json_schema_extra=WEAKER,
-        description="Leave the kernel's settings, swap and hibernation as they are, so that memory "
-        "with keys in it may reach a disk. For containers, which share their machine's kernel, in "
-        "tests only; reported by every verification.",
+        description="Weaker: kernel parameters, swap and hibernation are not hardened, so memory "
+        "that holds keys may be written to disk. Only for tests in containers, which share their "
+        "machine's kernel.",
     )
     time_servers: Names = Field(
         default=(),
-        description="Names or addresses of servers by whose time the hosts' clocks go, as chronyd "
-        "or systemd-timesyncd has them; every verification then finds clocks that go by another. "
-        "Empty: not checked.",
+        description="Names or addresses of the expected NTP servers, as chronyd or "
+        "systemd-timesyncd has them. deploys/verify.py reports a clock that follows another "
+        "server. Empty turns the check off.",
     )
     ptrace_scope: Literal[2, 3] = Field(
         default=2,
-        description="Who may look into another process's memory: `2` (root) or `3` (nobody until "
-        "the next reboot, so deploys/heap_dump.py cannot work).",
+        description="Who may read the memory of another process (kernel.yama.ptrace_scope): `2` "
+        "for root only, or `3` for nobody. `3` lasts until the next reboot and prevents "
+        "deploys/heap_dump.py.",
     )
     swap: Literal["off", "encrypted"] = Field(
         default="off",
-        description="`off`, or `encrypted`: swap stays where a random key of each boot encrypts "
-        "it, and any other is refused.",
+        description="`off` disables swap. `encrypted` keeps swap that is encrypted with a random "
+        "key at each boot, and refuses any other.",
     )
     max_map_count: int = Field(
         default=1_048_576,
         ge=65530,
-        description="Memory areas that a process may have at least (vm.max_map_count). A broker "
-        "needs two for each log segment.",
+        description="Minimum value of vm.max_map_count. A broker needs two memory mappings for "
+        "each log segment.",
     )
     kdump_allowed: bool = Field(
         default=False,
         json_schema_extra=WEAKER,
-        description="Accept a loaded crash kernel, which writes all memory to a disk after a "
-        "panic: you have made sure that this disk is encrypted. Reported by every verification.",
+        description="Weaker: a crash kernel (kdump) may be loaded, which writes all memory to "
+        "disk after a kernel panic. The operator must ensure that this disk is encrypted.",
     )
     heap_dump: str = Field(
         default="",
-        description="The host (its common_hostname) whose Java heap deploys/heap_dump.py writes to "
-        "the encrypted volume, for one run: --data hardening_heap_dump=HOST. Never in group_data.",
+        description="The host (its common_hostname) on which deploys/heap_dump.py writes a Java "
+        "heap dump to the encrypted volume. For one run, never in group_data: --data "
+        "hardening_heap_dump=HOST.",
     )
     heap_dump_minutes: int = Field(
-        default=60, ge=5, le=1440, description="Minutes after which that dump is removed by itself."
+        default=60,
+        ge=5,
+        le=1440,
+        description="Minutes after which the heap dump is deleted automatically.",
     )

@@ -105,15 +105,25 @@ def _claimed(values: tuple[str, ...]) -> tuple[str, ...]:
 
 
 class Application(Settings):
-    """
-    ``subject``: of its certificate; several while one takes the place of another.
-    ``value``: the same of a claim in its tokens.
-    ``same_as_certificate``: it is the one that has a certificate of that name otherwise.
-    """
+    """An application that an external CA or an identity provider authenticates."""
 
-    subject: Annotated[tuple[str, ...], AfterValidator(_subjects)] = Field(default=(), strict=False)
-    value: Annotated[tuple[str, ...], AfterValidator(_claimed)] = Field(default=(), strict=False)
-    same_as_certificate: bool = False
+    subject: Annotated[tuple[str, ...], AfterValidator(_subjects)] = Field(
+        default=(),
+        strict=False,
+        description="Subject (DN) of the application's certificate, in RFC 2253 form. List "
+        "several while one replaces another.",
+    )
+    value: Annotated[tuple[str, ...], AfterValidator(_claimed)] = Field(
+        default=(),
+        strict=False,
+        description="Value of the provider's `claim` in the application's tokens. List several "
+        "while one replaces another.",
+    )
+    same_as_certificate: bool = Field(
+        default=False,
+        description="Confirms that this is the application that has a client certificate with the "
+        "same name. Both have the same ACLs.",
+    )
 
     @property
     def shown(self) -> tuple[str, ...]:

@@ -24,26 +24,44 @@ Servers = Annotated[str, AfterValidator(_servers)]
 
 
 class Joined(Settings):
-    """A cluster that somebody else installed, as `strongbox adopt` prints it.
+    """A cluster that somebody else installed, as `strongbox adopt` prints it."""
 
-    :param brokers: ``host:port`` of each by number, at the listener that they use among themselves.
-    :param listeners: their ports without TLS by name, that one first.
-    :param zookeeper: as brokers know it, with their folder.
-    :param controllers: as brokers know them, with their numbers if these never change.
-    :param controllers_listener: the name that these give theirs.
-    :param protocol: by which brokers talk to one another, in a cluster that has ZooKeeper.
-    :param creates_topics: applications get those that they ask for.
-    :param min_insync_replicas: what its brokers have, so that it is the same whoever leads.
-    """
-
-    brokers: dict[int, Servers] = Field(strict=False, min_length=1)
-    listeners: dict[str, Port] = Field(strict=False, min_length=1)
-    zookeeper: Servers = ""
-    controllers: Servers = ""
-    controllers_listener: str = CONTROLLER
-    protocol: str = ""
-    creates_topics: bool = False
-    min_insync_replicas: int = Field(default=1, ge=1)
+    brokers: dict[int, Servers] = Field(
+        strict=False,
+        min_length=1,
+        description="HOST:PORT of each existing broker's inter-broker listener, by broker ID.",
+    )
+    listeners: dict[str, Port] = Field(
+        strict=False,
+        min_length=1,
+        description="Ports of the existing plaintext listeners by name, the inter-broker listener "
+        "first.",
+    )
+    zookeeper: Servers = Field(
+        default="",
+        description="ZooKeeper connection string of the existing brokers, with its chroot. Set "
+        "either this or `controllers`.",
+    )
+    controllers: Servers = Field(
+        default="",
+        description="The existing KRaft controllers as the brokers list them, with their IDs if "
+        "the quorum is static.",
+    )
+    controllers_listener: str = Field(
+        default=CONTROLLER, description="Name of the existing controllers' listener."
+    )
+    protocol: str = Field(
+        default="", description="Inter-broker protocol version. Required with `zookeeper`."
+    )
+    creates_topics: bool = Field(
+        default=False, description="Whether the existing cluster creates topics automatically."
+    )
+    min_insync_replicas: int = Field(
+        default=1,
+        ge=1,
+        description="min.insync.replicas of the existing brokers. The new brokers use it too "
+        "while old ones remain.",
+    )
     _phase: Takeover = PrivateAttr(Takeover.JOINED)
 
     @model_validator(mode="after")

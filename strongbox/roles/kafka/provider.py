@@ -56,27 +56,40 @@ Domains = Annotated[tuple[str, ...], AfterValidator(_domains)]
 
 
 class Provider(Settings):
-    """
-    ``keys`` and ``tokens``: where it has its public keys, and gives out tokens. ``audience``: whom
-    these must be for. ``claim``: what in them tells which application has one. ``person_claim``:
-    what has a person's address. ``person_client``: the application by which people log in from a
-    shell. ``scope``: what has to be asked for. ``authorities``: file with those that sign for its
-    TLS, if they are none that everybody trusts.
-    """
+    """The OIDC identity provider of a listener."""
 
     issuer: Url = Field(
         json_schema_extra=WEAKER,
-        description="Weaker: whoever runs this provider can pass for each application and person "
-        "that comes in with its tokens.",
+        description="Weaker: the listener trusts the tokens of this OIDC issuer, so whoever runs "
+        "the identity provider can impersonate each application and user that logs in with them.",
     )
-    keys: Url
-    tokens: Url
-    audience: Word
-    claim: Word
-    person_claim: Word = "preferred_username"
-    person_client: Word | None = None
-    scope: Annotated[str, AfterValidator(_words)] = ""
-    authorities: str = Field(default="", validation_alias=AliasChoices("ca_file", "authorities"))
+    keys: Url = Field(description="URL of the provider's public keys (`jwks_uri`).")
+    tokens: Url = Field(description="URL that issues tokens (`token_endpoint`).")
+    audience: Word = Field(description="Audience (`aud`) that tokens must have.")
+    claim: Word = Field(
+        description="Token claim that identifies an application, such as `azp`, `appid` or "
+        "`client_id`."
+    )
+    person_claim: Word = Field(
+        default="preferred_username",
+        description="Token claim with a user's e-mail address. Choose one that every user's token "
+        "has, that applications' tokens lack, and that users cannot change.",
+    )
+    person_client: Word | None = Field(
+        default=None,
+        description="ID of the public OIDC client (without a secret) through which users log in "
+        "from a shell.",
+    )
+    scope: Annotated[str, AfterValidator(_words)] = Field(
+        default="",
+        description="Scopes to request, if the provider needs them to issue such tokens.",
+    )
+    authorities: str = Field(
+        default="",
+        validation_alias=AliasChoices("ca_file", "authorities"),
+        description="File with the CA certificates that verify the provider's TLS certificate, if "
+        "it is not from a public CA.",
+    )
 
     def of_broker(self, authorities: Sequence[x509.Certificate]) -> Mapping[str, str]:
         """A broker's settings for tokens, by their names without listener and mechanism.

@@ -129,21 +129,45 @@ def _advertised(value: str) -> str:
 class AddedListener(Settings):
     """A port for applications beside CLIENT."""
 
-    port: Port
+    port: Port = Field(description="Port of the listener on every broker.")
     auth: Annotated[
         Literal["certificate", "scram", "certificate+scram", "oidc"], BeforeValidator(_auth)
-    ] = "certificate"
-    advertised: Annotated[str, AfterValidator(_advertised)] = ""
-    names: tuple[Hostname, ...] = Field(default=(), strict=False)
+    ] = Field(
+        default="certificate",
+        description="Authentication: a client certificate (mTLS), a SASL/SCRAM password, both, or "
+        "an OIDC token (SASL/OAUTHBEARER).",
+    )
+    advertised: Annotated[str, AfterValidator(_advertised)] = Field(
+        default="",
+        description="Advertised address behind a load balancer or NAT, as NAME or NAME:PORT. "
+        "`{id}` is replaced by kafka_broker_id; each broker needs its own address.",
+    )
+    names: tuple[Hostname, ...] = Field(
+        default=(), strict=False, description="Additional SANs for the listener's certificate."
+    )
     issuers: str = Field(
         default="",
         json_schema_extra=WEAKER,
-        description="Weaker: whoever signs for these authorities, which are not the cluster's own, "
-        "can pass for each of its applications.",
+        description="Weaker: the listener trusts client certificates from the external CAs in "
+        "this file, so anyone who can sign with these CAs can impersonate each of its "
+        "applications.",
     )
-    provider: Provider | None = None
-    people: Domains = Field(default=(), strict=False)
-    applications: Applications = Field(default={}, strict=False)
+    provider: Provider | None = Field(
+        default=None, description="The OIDC identity provider. Required if `auth` is `oidc`."
+    )
+    people: Domains = Field(
+        default=(),
+        strict=False,
+        description="E-mail domains of the users who may log in through the identity provider. A "
+        "user's principal is the e-mail address in lower case.",
+    )
+    applications: Applications = Field(
+        default={},
+        strict=False,
+        description="Principal mapping for `issuers` or `provider`: each principal with its "
+        "certificate subject (DN) or its token claim value, or with a dictionary of the keys "
+        "below.",
+    )
 
     @model_validator(mode="before")
     @classmethod
@@ -242,113 +266,109 @@ class KafkaSettings(ServiceSettings):
     unit: ClassVar[str] = "kafka"
 
     broker_id: Annotated[int, Field(ge=0, le=2**31 - 1)] = Field(
-        description="Number of this broker, different on each. Its data carries it, so it cannot "
-        "change later."
+        description="ID of this broker, unique in the cluster. It is stored with the data and "
+        "cannot be changed later."
     )
     internal_port: Port = Field(
         default=9093,
-        description="Port of the INTERNAL listener: brokers and operators, mutual TLS 1.3.",
+        description="Port of the INTERNAL listener, for brokers and operators; mTLS 1.3.",
     )
     client_port: Port = Field(
-        default=9094, description="Port of the CLIENT listener: applications, TLS."
+        default=9094, description="Port of the CLIENT listener, for applications; TLS."
     )
     client_auth: Literal["required", "none"] = Field(
         default="required",
         json_schema_extra=WEAKER,
-        description="Whether applications must show a certificate. With none, weaker, they are "
-        "encrypted but all the same user, ANONYMOUS.",
+        description="Whether the CLIENT listener requires a client certificate (mTLS). `none` is "
+        "weaker: connections are encrypted but not authenticated, and every client is the "
+        "principal ANONYMOUS.",
     )
     client_advertised_name: Hostname | None = Field(
         default=None,
-        description="Name under which applications reach this broker, when it is not "
-        "common_hostname. The certificate of the CLIENT listener names it too.",
+        description="Host name that the CLIENT listener advertises, if it is not common_hostname. "
+        "It is added to the listener's certificate as a SAN.",
     )
     client_advertised_port: Port | None = Field(
         default=None,
-        description="Port under which applications reach this broker, when it is not "
-        "kafka_client_port.",
+        description="Port that the CLIENT listener advertises, if it is not kafka_client_port.",
     )
     client_tls_protocols: Annotated[tuple[str, ...], AfterValidator(_protocols)] = Field(
         default=PROTOCOLS,
         strict=False,
-        description="TLS versions of the listeners for applications; all other connections are TLS "
-        "1.3.",
+        description="TLS versions of the client listeners. All other connections use TLS 1.3.",
     )
     listeners: dict[str, AddedListener] = Field(
         default={},
         strict=False,
-        description="More listeners for applications by name, such as "
-        '{"PARTNERS": {"port": 9095, "advertised": "kafka{id}.partners.example:443"}}; '
-        "see `strongbox help access`.",
+        description='Additional client listeners by name, such as `{"PARTNERS": {"port": 9095, '
+        '"advertised": "kafka{id}.partners.example:443"}}`. See `strongbox help access`.',
     )
     users: dict[str, User] = Field(
         default={},
         strict=False,
-        description="Users who log in with a password, by name, each with where it comes from on "
-        'the operator\'s machine, such as {"billing": {"sha512_file": "secrets/billing"}}; '
-        "see `strongbox help access`.",
+        description="SASL/SCRAM users by name, each with the source of its password on the "
+        'operator\'s machine, such as `{"billing": {"sha512_file": "secrets/billing"}}`. See '
+        "`strongbox help access`.",
     )
     users_complete: bool = Field(
-        default=False,
-        description="Whether kafka_users names all: every other user is then removed.",
+        default=False, description="Remove every SCRAM user that is not in kafka_users."
     )
     reauth_s: Annotated[int, Field(ge=10, le=86_400)] = Field(
         default=3600,
-        description="Seconds after which an application that came in with a password or token has "
-        "to log in again: so long can a user that was removed stay connected.",
+        description="Seconds after which a SCRAM or OIDC client must authenticate again "
+        "(connections.max.reauth.ms). A removed user can stay connected for this long.",
     )
     super_users: Annotated[tuple[str, ...], AfterValidator(_super_users)] = Field(
         default=(),
         strict=False,
-        description=f"More super users beside the brokers and {ADMIN_PRINCIPAL}, as "
-        "NAME@operators for the holder of the operator's certificate NAME.",
+        description=f"Super users in addition to the brokers and {ADMIN_PRINCIPAL}. They bypass "
+        "ACLs. Write NAME@operators for the operator certificate NAME.",
     )
     heap: Annotated[str, AfterValidator(jvm.heap(_LEAST_HEAP_MIB))] = Field(
-        default="1g", description="Java heap, such as 1g or 6g."
+        default="1g", description="JVM heap size, such as 1g or 6g."
     )
     default_replication_factor: Annotated[int, Field(ge=1, le=100)] = Field(
-        default=3,
-        description="Copies of a new topic's partitions, and of Kafka's internal topics.",
+        default=3, description="Replication factor of new topics and of Kafka's internal topics."
     )
     min_insync_replicas: Annotated[int, Field(ge=1, le=100)] = Field(
         default=2,
-        description="Copies that must have a record before acks=all is answered. Less than "
-        "kafka_default_replication_factor, or no broker could restart without refusing writes.",
+        description="min.insync.replicas: the replicas that must have a record before acks=all is "
+        "acknowledged. It must be less than kafka_default_replication_factor, or every restart of "
+        "a broker would block writes.",
     )
     allow_acks_from_one_copy: bool = Field(
-        validation_alias=AliasChoices("allow_acks_from_one_replica", "allow_acks_from_one_copy"),
         default=False,
         json_schema_extra=WEAKER,
-        description="Weaker: permits kafka_min_insync_replicas = 1, so that a record may be "
+        validation_alias=AliasChoices("allow_acks_from_one_replica", "allow_acks_from_one_copy"),
+        description="Weaker: permits kafka_min_insync_replicas = 1, so a record may be "
         "acknowledged while only one broker has it.",
     )
     allow_unsafe_restart: bool = Field(
         default=False,
         json_schema_extra=WEAKER,
-        description="Weaker: restarts brokers even if partitions then have fewer in-sync replicas "
-        "than min.insync.replicas or none at all. For one run: "
-        "--data kafka_allow_unsafe_restart=True",
+        description="Weaker: a rolling restart continues even if it takes partitions below "
+        "min.insync.replicas or offline. For one run: --data kafka_allow_unsafe_restart=True.",
     )
     start_timeout_s: Annotated[int, Field(ge=10, le=86_400)] = Field(
         default=300,
-        description="Seconds after which a broker that was started counts as not coming back; six "
-        "times as many while its process is at work. After a crash it checks its log segments "
-        "first.",
+        description="Timeout in seconds for a broker to become ready after a start. It is six "
+        "times as long while the process is still busy, as it is with log recovery after a crash.",
     )
     config: Annotated[
         dict[str, str], BeforeValidator(kafka_configs.values), AfterValidator(checked)
     ] = Field(
         default={},
-        description="More broker settings by their Kafka names, such as "
-        '{"log.retention.hours": 72}. Unknown ones, values that Kafka does not take and what '
-        "the role sets itself are refused.",
+        description="Additional broker properties (server.properties) by their Kafka names, such "
+        'as `{"log.retention.hours": 72}`, or broker.rack for rack awareness. Unknown properties, '
+        "invalid values and properties that strongbox manages are refused.",
     )
 
     joins: Joined | None = Field(
         default=None,
-        description="A cluster that somebody else installed, which these brokers join, as "
-        "`strongbox adopt` prints it. They have its ports without TLS too, where everybody may do "
-        "everything, until deploys/adopt.py has closed them; see `strongbox help adopt`.",
+        description="An existing cluster that these brokers join in order to take it over, as "
+        "`strongbox adopt` prints it. Until deploys/adopt.py closes them, the brokers also open "
+        "that cluster's plaintext ports, on which anyone may do anything. See `strongbox help "
+        "adopt`.",
     )
 
     @model_validator(mode="after")

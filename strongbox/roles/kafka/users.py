@@ -20,17 +20,21 @@ _Command = Annotated[tuple[str, ...] | None, BeforeValidator(command_words)]
 
 
 class User(Settings):
-    """Each mechanism can have a password of its own, from one source.
+    """A SCRAM user. Each mechanism can have a password of its own, from one source."""
 
-    ``same_as_certificate``: it is the application that has a certificate of that name, and has its
-    rights.
-    """
-
-    sha512_file: _File = None
-    sha512_command: _Command = None
-    sha256_file: _File = None
-    sha256_command: _Command = None
-    same_as_certificate: bool = False
+    sha512_file: _File = Field(default=None, description="File with the SCRAM-SHA-512 password.")
+    sha512_command: _Command = Field(
+        default=None, description="Command that prints the SCRAM-SHA-512 password."
+    )
+    sha256_file: _File = Field(default=None, description="File with the SCRAM-SHA-256 password.")
+    sha256_command: _Command = Field(
+        default=None, description="Command that prints the SCRAM-SHA-256 password."
+    )
+    same_as_certificate: bool = Field(
+        default=False,
+        description="Confirms that this user is the application that has a client certificate "
+        "with the same name. Both have the same ACLs.",
+    )
 
     @model_validator(mode="after")
     def _sources(self) -> User:

@@ -94,14 +94,40 @@ Url = Annotated[str, AfterValidator(_url)]
 class EncryptedTopic(Settings):
     """Who writes and reads a topic, by the names that `strongbox client` gives them."""
 
-    keys: tuple[Annotated[str, AfterValidator(key_name)], ...] = Field(min_length=1, strict=False)
-    writers: tuple[Name, ...] = Field(min_length=1, strict=False)
-    readers: tuple[Name, ...] = Field(strict=False)
-    clear_until: Annotated[str, AfterValidator(_day)] = ""
-    mirrors: tuple[Annotated[str, AfterValidator(_mirror)], ...] = Field(default=(), strict=False)
-    headers: tuple[Name, ...] = Field(default=(), strict=False)
+    keys: tuple[Annotated[str, AfterValidator(key_name)], ...] = Field(
+        min_length=1,
+        strict=False,
+        description="Keys of the topic, each `age:NAME`, `aws-kms:ARN` or `vault:MOUNT/NAME`. "
+        "Writers use the first, and readers accept all.",
+    )
+    writers: tuple[Name, ...] = Field(
+        min_length=1,
+        strict=False,
+        description="Applications that produce to the topic, by their names in `strongbox client`.",
+    )
+    readers: tuple[Name, ...] = Field(
+        strict=False, description="Applications that consume the topic."
+    )
+    clear_until: Annotated[str, AfterValidator(_day)] = Field(
+        default="",
+        description="Last day on which readers accept unencrypted records, such as 2027-03-31.",
+    )
+    mirrors: tuple[Annotated[str, AfterValidator(_mirror)], ...] = Field(
+        default=(),
+        strict=False,
+        description="Other names under which MirrorMaker stores the topic.",
+    )
+    headers: tuple[Name, ...] = Field(
+        default=(),
+        strict=False,
+        description="Record headers that the application's own deserializer needs. Brokers can "
+        "change headers.",
+    )
     skip_sessions: tuple[Annotated[str, AfterValidator(_session)], ...] = Field(
-        default=(), strict=False
+        default=(),
+        strict=False,
+        description="Sessions whose records readers refuse instead of waiting for their key: "
+        "32 hex digits each, from a reader's log.",
     )
 
 
@@ -111,49 +137,50 @@ class MessagesSettings(RoleSettings):
     topics: dict[str, EncryptedTopic] = Field(
         default={},
         strict=False,
-        description="Topics whose messages applications encrypt, by name; a `*` at its end stands "
-        "for all that begin so. Each has `keys` (`age:NAME`, `aws-kms:ARN` or `vault:MOUNT/NAME`: "
-        "writers take the first, readers accept all), `writers` and `readers`. It may have "
-        "`clear_until`, the last day on which clear text is accepted; `mirrors`, other names under "
-        "which MirrorMaker has it; and `headers` of records that an application's own "
-        "deserializer needs, as brokers can change them. See `strongbox help messages`.",
+        description="Topics whose messages applications encrypt end to end, by name. A trailing "
+        "`*` matches a prefix. See `strongbox help messages`.",
     )
     domain: Annotated[str, AfterValidator(lambda value: value and _name(value))] = Field(
         default="",
-        description="Such as production: messages of another domain are refused. By default "
-        "common_cluster; clusters that mirror each other need the same.",
+        description="Name of the environment, such as production. Readers refuse messages from "
+        "another domain, so clusters that mirror each other need the same one. Default: "
+        "common_cluster.",
     )
     age_recipients: dict[str, Recipients] = Field(
         default={},
         strict=False,
-        description="For each age key of messages_topics, by NAME, the recipients (age1…) of all "
-        "who may read.",
+        description="For each `age:NAME` key in messages_topics: the age recipients (public keys, "
+        "age1…) of all readers, by NAME.",
     )
     age_identity_file: RemotePath = Field(
-        default="", description="Where readers keep their age identity, on their own machines."
+        default="", description="Path of the age identity on the readers' machines."
     )
     join_secret_files: dict[Name, RemotePath] = Field(
         default={},
         strict=False,
-        description="For each application of Kafka Streams that joins by foreign key, by name, the "
-        "file with the secret for that, on its own machines.",
+        description="For each Kafka Streams application that uses foreign-key joins: the path, on "
+        "its machines, of the file with its join secret.",
     )
     aws_endpoint: Url = Field(
-        default="", description="URL of KMS for applications when it is not the region's own."
+        default="",
+        description="URL of the AWS KMS endpoint that applications use instead of the regional "
+        "one.",
     )
     vault_address: Url = Field(
-        default="", description="URL of Vault or OpenBao, such as https://vault.example.com:8200."
+        default="",
+        description="URL of Vault or OpenBao for applications, such as "
+        "https://vault.example.com:8200.",
     )
     vault_token_file: RemotePath = Field(
-        default="", description="Where applications find their Vault token, on their own machines."
+        default="", description="Path of the Vault token on the applications' machines."
     )
     vault_ca_file: RemotePath = Field(
         default="",
-        description="Certificates on the applications' machines with which Vault's is checked; "
-        "the system's by default.",
+        description="Path, on the applications' machines, of the CA certificates that verify "
+        "Vault's TLS certificate. Default: the system's trust store.",
     )
     vault_namespace: Annotated[str, AfterValidator(_text)] = Field(
-        default="", description="Where the transit engine is, for Vault Enterprise."
+        default="", description="Namespace of the transit engine, for Vault Enterprise."
     )
 
     @model_validator(mode="after")

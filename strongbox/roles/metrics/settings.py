@@ -15,18 +15,18 @@ class MetricsSettings(RoleSettings):
 
     port: Port | None = Field(
         default=None,
-        description="Port on which each host shows its metrics and its service's, over TLS 1.3 to "
-        "whoever has a certificate of the authority `cluster`, such as 9100. When not set, there "
-        "are none. See `strongbox help metrics`.",
+        description="Port, such as 9100, on which each host serves host and service metrics for "
+        "monitoring with Prometheus. It uses mTLS 1.3 and requires a certificate from the "
+        "`cluster` CA. If not set, no metrics are served. See `strongbox help metrics`.",
     )
     archive: Annotated[str, AfterValidator(check_source)] | None = Field(
         default=None,
-        description="Archive of node_exporter for hosts whose system has no package of it, as its "
-        "makers publish it: a path on the operator's machine, or an https URL that each host "
-        "fetches. See `strongbox help metrics`.",
+        description="Official release archive of node_exporter, for distributions that do not "
+        "package it: a path on the operator's machine, or an https URL that each host downloads. "
+        "See `strongbox help metrics`.",
     )
     archive_sha512: Annotated[str, AfterValidator(check_digest)] | None = Field(
         default=None,
-        description="SHA-512 of that archive: 128 hex digits, or a file in sha512sum's format. "
-        "When not set, the file beside the archive.",
+        description="SHA-512 checksum of metrics_archive: 128 hex digits, or a file in the format "
+        "of sha512sum. Default: the checksum file next to the archive.",
     )

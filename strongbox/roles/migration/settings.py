@@ -13,13 +13,14 @@ class MigrateSettings(RoleSettings):
     prefix: ClassVar[str] = "migrate"
 
     back: bool = Field(
-        validation_alias=AliasChoices("rollback", "back"),
         default=False,
-        description="deploys/migrate_to_kraft.py goes one phase back towards ZooKeeper, for one "
-        "run: --data migrate_back=True.",
+        validation_alias=AliasChoices("rollback", "back"),
+        description="Roll the migration to KRaft back by one phase, towards ZooKeeper. For one "
+        "run of deploys/migrate_to_kraft.py: --data migrate_rollback=True.",
     )
     finalise: str = Field(
         default="",
-        description="The cluster that deploys/migrate_to_kraft.py may take from ZooKeeper for "
-        "good, for one run: --data migrate_finalise=CLUSTER. Never in group_data.",
+        description="Confirms the cluster whose migration to KRaft deploys/migrate_to_kraft.py "
+        "may finalise. No rollback is possible afterwards. For one run, never in group_data: "
+        "--data migrate_finalise=CLUSTER.",
     )

@@ -14,16 +14,16 @@ class MoveSettings(RoleSettings):
 
     off: Names = Field(
         default=(),
-        description="Brokers that deploys/move_partitions.py empties, stops and takes out of the "
-        "cluster, whether they still run or not, for one run: --data move_off=kafka4.",
+        description="Brokers that deploys/move_partitions.py decommissions, whether or not they "
+        "still run: it drains, stops and removes them. For one run: --data move_off=kafka4.",
     )
     throughput_mib: Annotated[int, Field(ge=1, le=100_000)] = Field(
         default=50,
-        description="MiB a second that a broker sends at most of partitions that "
-        "deploys/move_partitions.py and adopt.py move.",
+        description="Throttle for partition reassignment by deploys/move_partitions.py and "
+        "deploys/adopt.py: the MiB per second that each broker may send.",
     )
     cancel: bool = Field(
         default=False,
-        description="deploys/move_partitions.py ends all moves that are under way, for one run: "
-        "--data move_cancel=True. What has arrived stays.",
+        description="Cancel all partition reassignments in progress; completed ones are kept. For "
+        "one run of deploys/move_partitions.py: --data move_cancel=True.",
     )

@@ -15,11 +15,11 @@ class PatchSettings(RoleSettings):
     within_days: int = Field(
         default=0,
         ge=0,
-        description="Days within which security updates have to be installed; every verification "
-        "then asks the mirrors, and finds what is missing for longer. 0: not checked.",
+        description="Days within which security updates must be installed. deploys/verify.py then "
+        "queries the package mirrors and reports overdue updates. 0 turns the check off.",
     )
     reboot: bool = Field(
         default=False,
-        description="deploys/patch_hosts.py reboots all hosts, for one run: --data "
-        "patch_reboot=True. Otherwise it reboots those whose newest kernel does not run.",
+        description="Make deploys/patch_hosts.py reboot every host, not only those that do not "
+        "run their newest kernel. For one run: --data patch_reboot=True.",
     )

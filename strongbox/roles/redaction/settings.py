@@ -14,20 +14,21 @@ class RedactionSettings(RoleSettings):
 
     rules: Annotated[str, Field(min_length=1)] | None = Field(
         default=None,
-        description="YAML file on the operator's machine with redaction rules beside the default "
-        "ones; see `strongbox help log-redaction`.",
+        description="YAML file on the operator's machine with log redaction rules that are added "
+        "to the default ones. See `strongbox help log-redaction`.",
     )
     log_file_mib: Annotated[int, Field(ge=1, le=10_000)] = Field(
-        default=100, description="MiB at which a log file is closed and the next one begun."
+        default=100, description="Size in MiB at which a service's log file is rotated."
     )
     log_files: Annotated[int, Field(ge=1, le=1000)] = Field(
         default=10,
-        description="Closed files that are kept of each log: of two for a broker (server, "
-        "authorizer), and of one or two for a ZooKeeper server.",
+        description="Number of rotated files to keep of each log. A broker has two logs (server "
+        "and authorizer), and a ZooKeeper server one or two.",
     )
     log_days: int = Field(
         default=0,
         ge=0,
-        description="Days that logs on the host have to reach back; every verification then finds "
-        "those of which older lines were removed. 0: not checked.",
+        description="Required retention of the service logs on the host, in days. "
+        "deploys/verify.py reports a log that has lost lines within that period. 0 turns the "
+        "check off.",
     )

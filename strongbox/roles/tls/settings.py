@@ -75,15 +75,31 @@ def _variable(value: str | None) -> str | None:
 class ExternalSigner(Settings):
     """Who signs for an authority outside in the same run: a command, or Vault's PKI."""
 
-    command: Annotated[tuple[str, ...], BeforeValidator(command_words)] = ()
-    timeout_s: int = Field(default=300, ge=1, le=3600)
-    vault: str = ""
-    address: str = ""
-    ca_file: str = ""
-    token_file: str = "~/.vault-token"  # noqa: S105
-    role_id: str = ""
-    secret_id_file: str = ""
-    approle: str = "auth/approle"
+    command: Annotated[tuple[str, ...], BeforeValidator(command_words)] = Field(
+        default=(),
+        description="Command on the operator's machine that reads a CSR and prints the signed "
+        "certificate. Set either this or `vault`.",
+    )
+    timeout_s: int = Field(
+        default=300, ge=1, le=3600, description="Timeout in seconds for `command`."
+    )
+    vault: str = Field(
+        default="",
+        description="Signing path of the PKI engine in Vault or OpenBao, as MOUNT/sign/ROLE.",
+    )
+    address: str = Field(default="", description="URL of Vault, as https://HOST:PORT.")
+    ca_file: str = Field(
+        default="",
+        description="File with the CA certificates that verify Vault's TLS certificate. Default: "
+        "the system's trust store.",
+    )
+    token_file: str = Field(
+        default="~/.vault-token",
+        description="File with the Vault token, used unless `role_id` is set.",
+    )
+    role_id: str = Field(default="", description="Role ID for AppRole authentication.")
+    secret_id_file: str = Field(default="", description="File with the AppRole's secret ID.")
+    approle: str = Field(default="auth/approle", description="Path of the AppRole auth method.")
 
     @model_validator(mode="after")
     def _fits(self) -> Self:
@@ -102,73 +118,77 @@ class TlsSettings(RoleSettings):
     prefix: ClassVar[str] = "tls"
 
     authority_dir: Annotated[str, AfterValidator(_not_empty)] = Field(
-        validation_alias=AliasChoices("ca_dir", "authority_dir"),
         default="ca",
-        description="Folder on the operator's machine that holds the authorities: one subfolder "
-        "for each cluster with certificates and encrypted keys. Safe to commit.",
+        validation_alias=AliasChoices("ca_dir", "authority_dir"),
+        description="Directory on the operator's machine for the certificate authorities (CAs), "
+        "with a subdirectory for each cluster. It holds certificates and encrypted private keys, "
+        "and can be committed.",
     )
     passphrase_file: Annotated[str | None, AfterValidator(_not_empty)] = Field(
         default=None,
-        description="File on the operator's machine with the passphrase of the authorities' keys; "
-        "only its owner may read it. Exclusive with the other two sources.",
+        description="File on the operator's machine with the passphrase of the CA keys. Only its "
+        "owner may have access. Set at most one of the three passphrase sources.",
     )
     passphrase_command: Annotated[tuple[str, ...] | None, BeforeValidator(command_words)] = Field(
         default=None,
-        description="Command on the operator's machine that prints that passphrase, as a list of "
-        "words or as text that is split like a shell would; no shell runs it. Example: "
-        "pass show kafka/ca",
+        description="Command on the operator's machine that prints the passphrase of the CA keys, "
+        "such as `pass show kafka/ca`: a list of words, or a string that is split as in a shell. "
+        "It runs without a shell.",
     )
     passphrase_env: Annotated[str | None, AfterValidator(_variable)] = Field(
         default=None,
-        description="Environment variable with that passphrase; it is removed from the environment "
-        f"once settings are read. {DEFAULT_VARIABLE} when no source is set.",
+        description="Environment variable with the passphrase of the CA keys. It is removed from "
+        "the environment once the settings are read. Default, if no source is set: "
+        f"{DEFAULT_VARIABLE}.",
     )
     key_type: Annotated[KeyType, _refusing(_WEAK_KEYS, KeyType)] = Field(
         default=KeyType.EC_P256,
         strict=False,
-        description="Type of new keys: ec-p256 (fast handshakes) or rsa-3072.",
+        description="Algorithm of new keys: ECDSA P-256, which has faster handshakes, or RSA with "
+        "3072 bits.",
     )
     authority_days: int = Field(
-        validation_alias=AliasChoices("ca_days", "authority_days"),
         default=3650,
         ge=2,
         le=LONGEST_AUTHORITY,
-        description="Days that a new authority lasts.",
+        validation_alias=AliasChoices("ca_days", "authority_days"),
+        description="Validity of a new CA certificate, in days.",
     )
     leaf_days: Annotated[int, AfterValidator(_leaf_days)] = Field(
         default=365,
         ge=1,
-        description=f"Days that a new certificate of a host or client lasts, 1 to {LONGEST_LEAF}. "
-        "A change applies from the next renewal on.",
+        description=f"Validity of a new host or client certificate, 1 to {LONGEST_LEAF} days. A "
+        "change applies from the next renewal.",
     )
     renew_fraction: Annotated[float, AfterValidator(_renew_fraction)] = Field(
         default=1 / 3,
-        description="A certificate is renewed once less than this part of its lifetime is left.",
+        description="A certificate is due for renewal when less than this fraction of its "
+        "validity remains before it expires.",
     )
     store_type: Annotated[StoreType, _refusing(_OLD_STORES, StoreType)] = Field(
         default=StoreType.PEM,
         strict=False,
-        description="Kind of key and trust stores on the hosts: pem (no password that could leak) "
-        "or pkcs12 (random password for each host).",
+        description="Format of the keystores and truststores on the hosts: PEM, which has no "
+        "password that could leak, or PKCS#12, with a random password for each host.",
     )
     client_issuer: Literal["own", "external"] = Field(
         default="own",
-        description="Who signs the certificates that brokers show to applications: the cluster's "
-        "own authority `clients`, or one outside: see `strongbox help external-ca`. All other "
-        "certificates give rights, so they are always our own.",
+        description="Which CA signs the brokers' certificates on client listeners: the cluster's "
+        "`clients` CA (`own`), or a corporate or public CA (`external`). All other certificates "
+        "grant access, so the cluster's own CAs always sign them. See `strongbox help "
+        "external-ca`.",
     )
     external_signer: ExternalSigner | None = Field(
         default=None,
-        description="Who signs for the authority outside in the same run, with "
-        "tls_client_issuer set to external: a `command`, such as "
-        '{"command": "/etc/kafka-strongbox/sign"}, or `vault` with its address. Without it, '
-        "requests and answers are carried by hand: see `strongbox help external-ca`.",
+        description="With tls_client_issuer = 'external': how CSRs are signed during a run, by a "
+        'command or by Vault\'s PKI engine, such as `{"command": "/etc/kafka-strongbox/sign"}`. '
+        "Without it, you exchange CSRs and certificates by hand. See `strongbox help external-ca`.",
     )
     extra_names: tuple[Hostname, ...] = Field(
         default=(),
         strict=False,
-        description="More DNS names for the certificate of the CLIENT listener, such as that of a "
-        "load balancer.",
+        description="Additional SANs for the certificate of the CLIENT listener, such as the name "
+        "of a load balancer: DNS names or IPv4 addresses.",
     )
 
     @model_validator(mode="after")

@@ -62,35 +62,42 @@ class Volume(Settings):
     """One disk, or an LVM volume or partition, that becomes an encrypted file system."""
 
     device: Annotated[str, AfterValidator(_device)] = Field(
-        description="The disk by a name that stays: /dev/disk/by-id/…"
+        description="Stable path of the disk, partition or LVM volume, such as /dev/disk/by-id/…."
     )
-    min_gib: float = Field(ge=0, description="Smaller is another disk, and refused; GiB.")
-    max_gib: float = Field(gt=0, description="Larger is another disk, and refused; GiB.")
+    min_gib: float = Field(
+        ge=0, description="Minimum size in GiB. A smaller device is refused as the wrong disk."
+    )
+    max_gib: float = Field(
+        gt=0, description="Maximum size in GiB. A larger device is refused as the wrong disk."
+    )
     mount: ServiceFolder | None = Field(
         default=None,
-        description="Mount point; common_base_dir for `main`, else common_base_dir-NAME.",
+        description="Mount point. Default: common_base_dir for `main`, and common_base_dir-NAME "
+        "for other volumes.",
     )
-    filesystem: Literal["xfs", "ext4"] = Field(default="xfs", description="File system.")
+    filesystem: Literal["xfs", "ext4"] = Field(
+        default="xfs", description="File system to create on the volume."
+    )
     encryption: Literal["luks", "ebs"] = Field(
         default="luks",
-        description="`luks`, or `ebs`: an EBS volume verified to be encrypted under the right key.",
+        description="Encryption at rest: `luks` (LUKS2), or `ebs` for an EBS volume that is "
+        "verified to be encrypted with the declared KMS key.",
     )
     ebs_volume: str = Field(
-        default="", description="Id of the EBS volume (vol-…), required with encryption = 'ebs'."
+        default="", description="ID of the EBS volume (vol-…). Required if `encryption` is `ebs`."
     )
     rotational: bool | None = Field(
         default=None,
-        description="Whether it is a spinning disk; found out by itself when left out. Decides on "
-        "the flags below.",
+        description="Whether the device is a spinning disk, which sets the defaults of `discard` "
+        "and `workqueues`. Default: detected.",
     )
     discard: bool | None = Field(
         default=None,
-        description="Whether freed blocks are told to the disk (shows which are free). Default: on "
-        "unless the disk spins.",
+        description="Pass discards (TRIM) to the device. This reveals which blocks are free. "
+        "Default: on, except for spinning disks.",
     )
     workqueues: bool | None = Field(
-        default=None,
-        description="Whether dm-crypt hands work to threads. Default: only if the disk spins.",
+        default=None, description="Use dm-crypt's work queues. Default: only for spinning disks."
     )
 
     @model_validator(mode="after")
@@ -108,76 +115,82 @@ class VolumesSettings(RoleSettings):
     layout: dict[str, Volume] = Field(
         default={},
         strict=False,
-        description="The host's volumes by name. `main` is required and holds everything but, when "
-        "there are others, a broker's data: those lie on the others then.",
+        description="The host's encrypted volumes (disks), by name. `main` is required and holds "
+        "all files of the service. If a broker has more volumes, its log directories are on those "
+        "instead.",
     )
     unencrypted: bool = Field(
         default=False,
         json_schema_extra=WEAKER,
-        description="Weaker: keeps everything on the root file system, whatever lies below it. For "
-        "tests only; reported by every verification.",
+        description="Weaker: no volume is encrypted, and all data is stored on the root file "
+        "system. For tests only.",
     )
     unlock: Annotated[Literal["operator", "boot"], RenamedValue("controller", to="operator")] = (
         Field(
             default="operator",
-            description="Who opens LUKS volumes after a reboot: `operator` (deploys/unlock.py; no "
-            "key rests on the host) or `boot` (the host itself, through a key service).",
+            description="Who unlocks the LUKS volumes after a reboot: `operator` (with "
+            "deploys/unlock.py; the host stores no usable key) or `boot` (the host itself, through "
+            "a key service).",
         )
     )
     unlock_identity: str = Field(
         default="",
-        description="File on the operator's machine with what the key service knows a host by, for "
-        "volumes_unlock = 'boot' with another custody than AWS KMS; {host} in it becomes "
-        "common_hostname. Needed while the host gets it, not later.",
+        description="File on the operator's machine with the credential that authenticates a host "
+        "to Vault or a KMIP server, for volumes_unlock = 'boot'. {host} in the path is replaced "
+        "by common_hostname. The file is needed only until the host has received it.",
     )
     unlock_sealed_by: Literal["tpm2", "host"] = Field(
         default="tpm2",
         json_schema_extra=WEAKER,
-        description="What alone opens that identity on the host: its TPM, or, weaker, a key on its "
-        "root file system, so that whoever has a copy of all disks can ask for their keys.",
+        description="What protects the host's credential for unlocking at boot: its TPM (`tpm2`) "
+        "or, weaker, a key on its root file system (`host`). With `host`, anyone who has a copy "
+        "of all disks can request their keys.",
     )
     unlock_imds: Annotated[str, AfterValidator(_imds)] = Field(
         default="",
-        description="URL of the instance metadata service that gives a host its role with "
-        "volumes_unlock = 'boot'; empty for AWS's own, http://169.254.169.254.",
+        description="URL of the instance metadata service (IMDS) that provides the host's IAM "
+        "role, for volumes_unlock = 'boot'. Default: that of AWS, http://169.254.169.254.",
     )
     without: Names = Field(
         default=(),
-        description="Hosts that do not come back and are left out by deploys/unlock.py, for one "
-        "run: --data volumes_without=kafka3.",
+        description="Unreachable hosts that deploys/unlock.py skips. For one run: --data "
+        "volumes_without=kafka3.",
     )
     wipe_confirm: Annotated[str, BeforeValidator(_wipe)] = Field(
         default="",
-        description="The host (its common_hostname) and the serial of one disk whose content may "
-        "be destroyed, for one run: --data volumes_wipe_confirm=HOST:SERIAL. Never in group_data.",
+        description="Confirms that one disk may be wiped, by the host's common_hostname and the "
+        "disk's serial number. For one run, never in group_data: --data "
+        "volumes_wipe_confirm=HOST:SERIAL.",
     )
 
     rotate: Annotated[
         Literal["volume", "recovery", "all"], RenamedValue("volume", to="machine", keep_former=True)
     ] = Field(
         default="volume",
-        description="Which keys deploys/rotate_volume_keys.py makes anew, for one run: the machine "
-        "keys (`volume`), the recovery keys, or both: --data volumes_rotate=all.",
+        description="Which LUKS keyslot keys deploys/rotate_volume_keys.py replaces: the machine "
+        "keys, the recovery keys or both. For one run: --data volumes_rotate=all.",
     )
     keyslot_confirm: str = Field(
         default="",
-        description="A keyslot that no token names and deploys/rotate_volume_keys.py may remove, "
-        "for one run: --data volumes_keyslot_confirm=HOST/VOLUME/NUMBER. Never in group_data.",
+        description="Confirms that deploys/rotate_volume_keys.py may remove a keyslot that no "
+        "LUKS token refers to. For one run, never in group_data: --data "
+        "volumes_keyslot_confirm=HOST/VOLUME/NUMBER.",
     )
     reencrypt_confirm: str = Field(
         default="",
-        description="The volume that deploys/reencrypt_volumes.py writes anew, for one run: "
-        "--data volumes_reencrypt_confirm=HOST/VOLUME. Never in group_data.",
+        description="The volume that deploys/reencrypt_volumes.py re-encrypts with a new volume "
+        "key. For one run, never in group_data: --data volumes_reencrypt_confirm=HOST/VOLUME.",
     )
     restore: str = Field(
         default="",
-        description="The volume whose LUKS header deploys/restore_header.py restores, for one run: "
-        "--data volumes_restore=HOST/VOLUME. Never in group_data.",
+        description="The volume whose LUKS header deploys/restore_header.py restores from its "
+        "backup. For one run, never in group_data: --data volumes_restore=HOST/VOLUME.",
     )
     erase_confirm: str = Field(
         default="",
-        description="Serial or LUKS UUID of the one disk that deploys/erase_volumes.py makes "
-        "unreadable for ever, for one run: --data volumes_erase_confirm=DISK. Never in group_data.",
+        description="Serial number or LUKS UUID of the disk that deploys/erase_volumes.py erases "
+        "irreversibly (crypto-erase). For one run, never in group_data: --data "
+        "volumes_erase_confirm=DISK.",
     )
 
     @model_validator(mode="after")

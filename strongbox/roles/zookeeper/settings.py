@@ -36,54 +36,58 @@ class ZookeeperSettings(ServiceSettings):
     unit: ClassVar[str] = "zookeeper"
 
     id: Annotated[int, Field(ge=1, le=255)] = Field(
-        description="Number of this server in the ensemble, 1 to 255, different on each. It is "
-        "part of the ensemble's memory: keep it. Only a host that replaces a lost server gets its "
-        "id."
+        description="ID of this server in the ensemble (myid), 1 to 255 and unique. The ensemble "
+        "remembers it, so do not change it. Reuse an ID only on a host that replaces a lost "
+        "server."
     )
-    client_port: Port = Field(default=2182, description="Port for brokers; mutual TLS 1.3 only.")
+    client_port: Port = Field(default=2182, description="Port for brokers; mTLS 1.3 only.")
     quorum_port: Port = Field(
-        default=2888, description="Port on which the leader serves the others; mutual TLS 1.3."
+        default=2888, description="Port on which followers connect to the leader; mTLS 1.3."
     )
-    election_port: Port = Field(
-        default=3888, description="Port for the election of the leader; mutual TLS 1.3."
-    )
+    election_port: Port = Field(default=3888, description="Port for leader election; mTLS 1.3.")
     heap: Annotated[str, AfterValidator(jvm.heap(_LEAST_HEAP_MIB))] = Field(
-        default="512m", description="Java heap, such as 512m or 2g."
+        default="512m", description="JVM heap size, such as 512m or 2g."
     )
     tick_time_ms: Annotated[int, Field(ge=500, le=10_000)] = Field(
-        default=2000, description="ZooKeeper's unit of time, in milliseconds; the same everywhere."
+        default=2000,
+        description="ZooKeeper's tickTime, in milliseconds. It must be the same on all servers.",
     )
     init_limit: Annotated[int, Field(ge=2, le=600)] = Field(
-        default=10, description="Ticks that a follower has to load the leader's state at its start."
+        default=10,
+        description="ZooKeeper's initLimit: the ticks that a starting follower has to load the "
+        "leader's state.",
     )
     sync_limit: Annotated[int, Field(ge=2, le=600)] = Field(
-        default=5, description="Ticks that a follower may lag before the leader drops it."
+        default=5,
+        description="ZooKeeper's syncLimit: the ticks that a follower may lag before the leader "
+        "drops it.",
     )
     snap_retain_count: Annotated[int, AfterValidator(_snapshots)] = Field(
-        default=3, description="Snapshots to keep, at least 3."
+        default=3, description="Number of snapshots to keep, at least 3."
     )
     purge_interval_hours: Annotated[int, AfterValidator(_purge_interval)] = Field(
         default=1,
-        description="Hours between removals of older snapshots, at least 1. What was deleted from "
-        "ZooKeeper stays readable in snapshots until then.",
+        description="Hours between purges of old snapshots, at least 1. Data that was deleted "
+        "from ZooKeeper remains readable in the snapshots until they are purged.",
     )
     max_client_connections: Annotated[int, Field(ge=1)] = Field(
-        default=60, description="Connections that one client address may hold."
+        default=60, description="Maximum number of connections from one client address."
     )
     audit: bool = Field(
         default=False,
-        description="Write an audit log: who changed or was refused which node, without data.",
+        description="Write ZooKeeper's audit log: who changed which znode or was denied, without "
+        "the data.",
     )
     quorum_reverse_dns: bool = Field(
         default=False,
         json_schema_extra=WEAKER,
-        description="Weaker: a member that connects may be known by the name that reverse DNS "
-        "gives for its address, instead of by common_addresses in its certificate.",
+        description="Weaker: a connecting ensemble member may be verified by the reverse DNS name "
+        "of its address, instead of by the IP addresses (common_addresses) in its certificate.",
     )
     start_timeout_s: Annotated[int, Field(ge=10, le=3600)] = Field(
         default=120,
-        description="Seconds after which a server that was started counts as not coming back; six "
-        "times as many while its process is at work.",
+        description="Timeout in seconds for a server to become ready after a start. It is six "
+        "times as long while the process is still busy.",
     )
 
     @model_validator(mode="after")

@@ -37,34 +37,35 @@ class Kmip(Custodian):
     kmip_servers: tuple[str, ...] = Field(
         default=(),
         strict=False,
-        description="Servers of the key platform with `kmip`, each HOST or HOST:PORT (5696); one "
-        "after the other is tried.",
+        description="With `kmip`: the servers of the key manager, each as HOST or HOST:PORT "
+        "(default port 5696). They are tried in order.",
     )
     kmip_key: str = Field(
         default="",
-        description="Unique id or name of the AES key on the platform with `kmip`. A name can come "
-        "to mean another key.",
+        description="With `kmip`: unique ID or name of the AES key in the key manager. Unlike an "
+        "ID, a name can later refer to another key.",
     )
     kmip_old_keys: tuple[str, ...] = Field(
         default=(),
         strict=False,
-        description="The same of keys under which keys may still be wrapped: these are unwrapped "
-        "too, while nothing new is wrapped under them. For a change of custody_kmip_key.",
+        description="IDs or names of previous keys, which are used only to unwrap. List the old "
+        "key here when you change custody_kmip_key.",
     )
     kmip_ca_file: str = Field(
         default="",
-        description="PEM file on the operator's machine with the authority that issued the "
-        "servers' certificates.",
+        description="PEM file on the operator's machine with the CA that issued the certificates "
+        "of the KMIP servers.",
     )
     kmip_certificate: str = Field(
         default="",
-        description="PEM file on the operator's machine with the certificate by which the platform "
-        "knows its user. With ~/ in front, each operator has one at home.",
+        description="PEM file on the operator's machine with the client certificate that "
+        "authenticates the operator to the key manager. Start the path with ~/ to give each "
+        "operator their own.",
     )
     kmip_private_key: str = Field(
         default="",
-        description="PEM file on the operator's machine with the private key of "
-        "custody_kmip_certificate, without a passphrase; mode 0600.",
+        description="PEM file on the operator's machine with the unencrypted private key of "
+        "custody_kmip_certificate, mode 0600.",
     )
 
     @model_validator(mode="after")

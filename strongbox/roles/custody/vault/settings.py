@@ -45,49 +45,54 @@ class Vault(Custodian):
     KEEP: ClassVar[tuple[str, ...]] = ("vault_old_keys",)
 
     vault_address: str = Field(
-        default="", description="URL of Vault or OpenBao with `vault`: https://HOST:PORT."
+        default="", description="With `vault`: URL of Vault or OpenBao, as https://HOST:PORT."
     )
     vault_namespace: str = Field(
-        default="", description="Namespace of the transit engine and of AppRole, where there are."
+        default="",
+        description="Vault namespace of the transit engine and of AppRole, if namespaces are used.",
     )
     vault_key: str = Field(
         default="",
-        description="Key of the transit engine with `vault`: MOUNT/NAME, such as `transit/kafka`.",
+        description="With `vault`: key of the transit engine, as MOUNT/NAME, such as "
+        "`transit/kafka`.",
     )
     vault_old_keys: tuple[str, ...] = Field(
         default=(),
         strict=False,
-        description="Keys of the same server under which keys may still be wrapped, with their "
-        "namespace in front: these are unwrapped too, while nothing new is wrapped under them.",
+        description="Previous transit keys on the same server, each prefixed with its namespace. "
+        "They are used only to unwrap.",
     )
     vault_min_version: int = Field(
         default=1,
         ge=1,
-        description="Oldest version of custody_vault_key that counts as declared: what an older "
-        "one wrapped is wrapped anew. For a change of its min_decryption_version.",
+        description="Oldest acceptable version of custody_vault_key: keys that an older version "
+        "wrapped are wrapped again. Use it when you raise the key's min_decryption_version.",
     )
     vault_ca_file: str = Field(
         default="",
-        description="File on the operator's machine with the certificates that Vault's is checked "
-        "with; empty for the system's.",
+        description="File on the operator's machine with the CA certificates that verify Vault's "
+        "TLS certificate. Default: the system's trust store.",
     )
     vault_token_file: str = Field(
         default="~/.vault-token",
-        description="File on the operator's machine with the token, mode 0600; `vault login` "
-        "writes this one.",
+        description="File on the operator's machine with the Vault token, mode 0600. The default "
+        "is the file that `vault login` writes.",
     )
     vault_token_command: Annotated[tuple[str, ...], BeforeValidator(command_words)] = Field(
         default=(),
-        description="Command that prints the token, instead of the file; it runs without a shell, "
-        "and only when Vault must be asked.",
+        description="Command that prints the Vault token, used instead of the file. It runs "
+        "without a shell, and only when Vault has to be contacted.",
     )
     vault_role_id: str = Field(
-        default="", description="Role id of an AppRole to log in with, instead of a token."
+        default="", description="Role ID for AppRole authentication, used instead of a token."
     )
     vault_secret_id_file: str = Field(
-        default="", description="File on the operator's machine with its secret id, mode 0600."
+        default="",
+        description="File on the operator's machine with the AppRole's secret ID, mode 0600.",
     )
-    vault_approle: str = Field(default="approle", description="Where AppRole is mounted.")
+    vault_approle: str = Field(
+        default="approle", description="Mount path of the AppRole auth method."
+    )
 
     @model_validator(mode="after")
     def _vault_fits(self) -> Self:

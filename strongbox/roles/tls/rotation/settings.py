@@ -49,33 +49,33 @@ class RotateSettings(RoleSettings):
 
     rotate: Annotated[Rotate, BeforeValidator(partial(_choice, Rotate))] = Field(
         default=Rotate.DUE,
-        description="What deploys/rotate_certs.py does, for one run: renew what is due (`due`), "
-        "every certificate (`leaf`), replace authorities (`ca`), or bring back a cluster whose "
-        "certificates have expired (`recover`): --data rotate=leaf.",
+        description="What deploys/rotate_certs.py does: renew the certificates that are due "
+        "(`due`), renew all certificates (`leaf`), replace CAs (`ca`), or recover a cluster whose "
+        "certificates have expired (`recover`). For one run: --data rotate=leaf.",
     )
     authority: Annotated[tuple[AuthorityName, ...], BeforeValidator(_authorities)] = Field(
-        validation_alias=AliasChoices("ca", "authority"),
         default=tuple(AuthorityName),
-        description="Which authorities rotate=ca replaces, and whose certificates rotate=leaf "
-        "renews, for one run: --data rotate_ca=zookeeper,cluster.",
+        validation_alias=AliasChoices("ca", "authority"),
+        description="The CAs that rotate=ca replaces, or whose certificates rotate=leaf renews. "
+        "For one run: --data rotate_ca=zookeeper,cluster.",
     )
     again_after_minutes: int = Field(
         default=60,
         ge=0,
-        description="What was renewed or replaced less than so long ago is left alone by "
-        "rotate=leaf and rotate=ca, so that the same command finishes a run that was killed.",
+        description="rotate=leaf and rotate=ca skip certificates and CAs that are newer than this "
+        "many minutes, so that repeating the command finishes an interrupted run.",
     )
     without: Names = Field(
         default=(),
-        description="Hosts that are down and left out, for one run: --data rotate_without=kafka3. "
-        "They are caught up by the next run that reaches them.",
+        description="Unreachable hosts to skip. The next run that reaches them brings them up to "
+        "date. For one run: --data rotate_without=kafka3.",
     )
 
     cut_off: Names = Field(
         default=(),
-        description="Identities that the replacement of an authority does not wait for, for one "
-        "run: --data rotate_cut_off=orders,admin@operators. They cannot connect until they have "
-        "been renewed. For a key that has leaked.",
+        description="Clients and operators that a CA rotation does not wait for, as after a key "
+        "compromise. They cannot connect until their bundles are renewed. For one run: --data "
+        "rotate_cut_off=orders,admin@operators.",
     )
 
     @model_validator(mode="after")
