@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import datetime
+import shutil
 import subprocess
 import sys
 from collections.abc import Callable, Sequence
@@ -11,6 +12,7 @@ import click
 from rich.console import Console
 
 from strongbox import version
+from strongbox.cli import search
 from strongbox.cli.access import access
 from strongbox.cli.adopt import adopt
 from strongbox.cli.audit import audit
@@ -22,6 +24,7 @@ from strongbox.cli.command import (
     DRIFTED,
     IN_STEP,
     Commands,
+    InventoryFirst,
     OneLine,
     declared,
     inventory_option,
@@ -30,7 +33,8 @@ from strongbox.cli.command import (
 from strongbox.cli.connectors import connectors
 from strongbox.cli.custody import custody as custody_commands
 from strongbox.cli.evidence import evidence as evidence_command
-from strongbox.cli.folder import manual, new
+from strongbox.cli.folder import new
+from strongbox.cli.manual import show_manual
 from strongbox.cli.messages import messages as messages_commands
 from strongbox.cli.metrics import metrics
 from strongbox.cli.mirror import mirror
@@ -55,51 +59,49 @@ def _tell_version(context: click.Context, _: click.Parameter, asked: bool) -> No
     help="Show the version and exit.",
 )  # fmt: skip
 def main() -> None:
-    """Authorities, custody, client identities and checks of a cluster made by kafka-strongbox.
+    """Manage the CAs, client certificates, disk keys and compliance checks of a Kafka cluster.
+
+    Deploys change the hosts and are run with pyinfra; this command does everything else. Run both
+    in the cluster's folder. `strongbox help` lists the pages of the manual, and `strongbox
+    commands` lists the deploys too.
 
     \b
-    A new cluster, in order:
-      strongbox new NAME                         a folder for it, where the others are run
-      strongbox custody init --identity FILE     an identity that unwraps volume keys (local)
-      strongbox ca init -i INVENTORY             its authorities, keys encrypted on this machine
-      pyinfra INVENTORY deploys/site.py          the cluster, every connection TLS
-      strongbox client -i INVENTORY admin --operator   identity for administering it
-      strongbox client -i INVENTORY NAME         identity for an application
-      pyinfra INVENTORY deploys/access.py        topics, and who may read and write them
-      strongbox drift INVENTORY deploys/site.py  is everything still as declared? (CI, cron)
-      strongbox certs INVENTORY                  how long does every certificate last? (CI, cron)
-      strongbox access -i INVENTORY              who gets in, and what may each do?
-      strongbox audit -i INVENTORY               who read, wrote and changed what?
-      strongbox connectors -i INVENTORY          what do the workers of Kafka Connect run?
-      pyinfra INVENTORY deploys/verify.py        does each claim hold? a report for auditors
-      strongbox evidence INVENTORY               since when, and for how long did one fail?
-      strongbox metrics -i INVENTORY             what Prometheus and Grafana need to show it
-
-    `strongbox help` lists the pages of the manual.
+    Example, a new cluster from start to finish:
+      strongbox new payments                            # create the cluster's folder
+      strongbox custody init --identity ~/payments.age  # create a key for the volumes
+      strongbox ca init -i INVENTORY                    # create the CAs
+      pyinfra INVENTORY deploys/site.py                 # install the cluster
+      strongbox client -i INVENTORY admin --operator    # issue an operator's bundle
+      strongbox client -i INVENTORY billing             # issue an application's bundle
+      pyinfra INVENTORY deploys/access.py               # apply topics, ACLs and quotas
+      pyinfra INVENTORY deploys/verify.py               # write a compliance report
     """
     no_core_dumps()
 
 
-for _command in (new, manual, access, adopt, audit, certs_command, client, connectors,
+for _command in (new, show_manual, access, adopt, audit, certs_command, client, connectors,
                  revoke, custody_commands, evidence_command, messages_commands, metrics,
                  mirror):  # fmt: skip
     main.add_command(_command)
 
 
-@main.command()
+@main.command(cls=InventoryFirst)
 @click.argument("inventory")
 @click.argument("deploy")
-@click.option("-q", "--quiet", is_flag=True, help="Print nothing when everything is as declared.")
+@click.option("-q", "--quiet", is_flag=True, help="Print nothing if there is no drift.")
 def drift(inventory: str, deploy: str, quiet: bool) -> None:
-    """Compares the hosts with what DEPLOY would make of them; changes nothing.
+    """Show what a deploy would change on the hosts.
+
+    Runs DEPLOY as a dry run and changes nothing. INVENTORY can also be given with -i.
 
     \b
-    Exit code 0  everything is as declared
-              1  could not tell: a host is down, or the declaration or the command was refused
-              2  drift; each operation that would change something is listed with its hosts
+    Exit codes:
+      0  no drift: every host is as declared
+      1  unknown: a host is unreachable, or the inventory or the command was refused
+      2  drift: each step that would change something is listed with its hosts
 
     \b
-    Example, as a cron line that mails only when something is wrong:
+    Example, as a cron job that sends mail only if something is wrong:
       0 6 * * *  cd /etc/kafka && .venv/bin/strongbox drift inventories/prod.py deploys/site.py -q
     """
     try:
@@ -120,18 +122,24 @@ def drift(inventory: str, deploy: str, quiet: bool) -> None:
     sys.exit(DRIFTED)
 
 
-@main.command()
+@main.command(cls=InventoryFirst)
 @click.argument("inventory")
-@click.option("--confirm", default="", help="Name of the cluster whose brokers may crash now.")
+@click.option("--confirm", default="",
+              help="Name of the cluster, to confirm that its brokers may crash.")  # fmt: skip
 def prove(inventory: str, confirm: str) -> None:
-    """Crashes brokers to show that nothing leaves them. For labs and staging only.
+    """Crash brokers to test that no data leaks (staging only).
 
-    Sends canary messages while every host listens on the network, makes one broker after the other
-    run out of memory and crash, each only when the cluster can spare it, tries to attach to it, and
-    searches disks, logs, journal, temporary and crash files of every host for the canaries. The
-    result is part of a verification's report, and the exit codes are those of a verification.
+    Sends canary messages while every host captures network traffic. Then makes the brokers run out
+    of memory and crash, one at a time and only when that is safe for the cluster, and tries to
+    attach to them. Finally searches the disks, logs, journal, temporary files and crash files of
+    every host for the canaries.
 
-    Only where evidence_allow_crashes is set for all hosts.
+    Requires evidence_allow_crashes on all hosts. The result is part of a compliance report, and the
+    exit codes are those of deploys/verify.py. INVENTORY can also be given with -i.
+
+    \b
+    Example:
+      strongbox prove inventories/staging.py --confirm staging
     """
     words = [inventory, "deploys/prove.py", "--data", f"evidence_prove={confirm}"]
     sys.exit(
@@ -143,14 +151,69 @@ _words = click.argument("words", nargs=-1, metavar="[WORD]...")
 
 
 @main.command()
-@click.option("--markdown", is_flag=True, help="As the page docs/settings.md.")
+@click.option("--markdown", is_flag=True, help="Print the page docs/settings.md.")
 @_words
 def settings(markdown: bool, words: Sequence[str]) -> None:
-    """Lists every setting of every role, or that of a name, or those that speak of each WORD."""
+    """List or search the settings of inventories and group_data.
+
+    With the name of a setting, shows that setting and its nested keys. With other words, shows the
+    settings whose name, former name, values or description contain every WORD, ignoring case.
+
+    \b
+    Examples:
+      strongbox settings acl
+      strongbox settings kafka_listeners
+    """
     from strongbox.cli import reference
 
-    rows = [(row.key, row.default, row.meaning) for row in reference.rows()]
-    _list(markdown, reference.markdown, ("setting", "default", "meaning"), rows, words)
+    if markdown:
+        _print_page(reference.markdown, words)
+        return
+    rows = [item for row in reference.rows() for item in row.with_nested()]
+    named = [item for row in rows if row.is_called(" ".join(words)) for item in row.with_nested()]
+    found = named or sorted(
+        search.matching(rows, words, lambda row: row.searched),
+        key=lambda row: not any(search.pattern(word).search(row.key) for word in words),
+    )
+    if not found:
+        raise _nothing_found("setting", words)
+    width = min(shutil.get_terminal_size().columns, 100)
+    click.echo("\n\n".join([counted(len(found), "setting"), *(row.text(width) for row in found)]))
+
+
+@main.command()
+@click.option("--markdown", is_flag=True, help="Print the page docs/commands.md.")
+@_words
+def commands(markdown: bool, words: Sequence[str]) -> None:
+    """List or search all commands and deploys.
+
+    With words, shows those whose help contains every WORD, ignoring case. `strongbox help commands`
+    shows the full reference.
+
+    \b
+    Example:
+      strongbox commands rollback
+    """
+    from strongbox.cli import command_reference
+
+    if markdown:
+        _print_page(lambda: command_reference.markdown(main), words)
+        return
+    entries = [*command_reference.deploys(), *command_reference.commands(main)[1:]]
+    found = search.matching(entries, words, lambda entry: entry.searched)
+    if not found:
+        raise _nothing_found("command", words)
+    Console().print(table(("command", "purpose"), ((it.name, it.summary) for it in found)))
+
+
+def _print_page(page: Callable[[], str], words: Sequence[str]) -> None:
+    if words:
+        raise OneLine("--markdown prints the whole page: leave out the words")
+    click.echo(page(), nl=False)
+
+
+def _nothing_found(kind: str, words: Sequence[str]) -> OneLine:
+    return OneLine(f"no {kind} speaks of {' and '.join(words)}: without a word, all are shown")
 
 
 def _list(
@@ -160,27 +223,28 @@ def _list(
     rows: Sequence[Sequence[str]],
     words: Sequence[str],
 ) -> None:
-    if markdown and words:
-        raise OneLine("--markdown prints the whole page: leave out the words")
     if markdown:
-        click.echo(page(), nl=False)
+        _print_page(page, words)
         return
-    found = [row for row in rows if words == (row[0],)] or [
-        row for row in rows if all(word.lower() in " ".join(row).lower() for word in words)
-    ]
+    found = [row for row in rows if words == (row[0],)] or search.matching(rows, words, " ".join)
     if not found:
-        raise OneLine(
-            f"no {heads[0]} speaks of {' and '.join(words)}: without a word, all are shown"
-        )
+        raise _nothing_found(heads[0], words)
     Console().print(table(heads, found))
 
 
 @main.command()
-@click.option("--markdown", is_flag=True, help="As the table in docs/verify.md.")
+@click.option("--markdown", is_flag=True, help="Print the table of checks in docs/verify.md.")
 @_words
 def claims(markdown: bool, words: Sequence[str]) -> None:
-    """Lists what deploys/verify.py checks, or what speaks of each WORD, and what it is evidence
-    of."""
+    """List or search the checks of deploys/verify.py.
+
+    Shows each check with its claim and the compliance requirements that it is evidence of. With
+    words, shows the checks that contain every WORD, ignoring case.
+
+    \b
+    Example:
+      strongbox claims swap
+    """
     from strongbox.cli import reference
     from strongbox.site import evidence
 
@@ -189,10 +253,18 @@ def claims(markdown: bool, words: Sequence[str]) -> None:
 
 
 @main.command()
-@click.option("--markdown", is_flag=True, help="As the page docs/refusals.md.")
+@click.option("--markdown", is_flag=True, help="Print the page docs/refusals.md.")
 @_words
 def refusals(markdown: bool, words: Sequence[str]) -> None:
-    """Lists why a disk is refused, or what speaks of each WORD, with what to do."""
+    """List or search the reasons why a disk is refused.
+
+    Shows each message with its fix. With words, shows the messages that contain every WORD,
+    ignoring case.
+
+    \b
+    Example:
+      strongbox refusals mounted
+    """
     from strongbox.cli import reference
 
     rows = [
@@ -204,28 +276,36 @@ def refusals(markdown: bool, words: Sequence[str]) -> None:
 
 @main.group()
 def ca() -> None:
-    """The authorities of a cluster.
+    """Create and list the cluster's certificate authorities (CAs).
 
     \b
-    cluster    signs brokers, controllers and operators; only they trust it
-    zookeeper  signs ensemble members, and brokers as their clients; only ZooKeeper trusts it, and
-               a cluster with controllers has none
-    clients    signs applications and the CLIENT listener; only that listener trusts it
+    cluster    signs brokers, controllers and operators; trusted inside the cluster
+    zookeeper  signs ZooKeeper servers, and brokers as their clients; not used with KRaft
+    clients    signs applications and the brokers' client listeners
 
-    A certificate of one is refused where another is trusted, so an application's certificate opens
-    the CLIENT listener alone. The keys lie in tls_authority_dir on this machine, encrypted with age
-    under one passphrase (scrypt); the files are safe to commit and to back up.
+    Each port trusts only the CA that it needs, so an application's certificate is accepted on
+    client listeners only. The CA keys are stored in tls_ca_dir on this machine, encrypted with age
+    under one passphrase (scrypt), so the files can be committed and backed up. To replace a CA, see
+    `strongbox help rotation`.
+
+    \b
+    Example:
+      strongbox ca show -i inventories/prod.py
     """
 
 
 @ca.command(name="init")
 @inventory_option
 def ca_init(inventory: str) -> None:
-    """Makes the authorities that are missing; never overwrites one.
+    """Create the CAs that are missing; never overwrite one.
 
     The passphrase comes from tls_passphrase_file, tls_passphrase_command or the environment
-    variable that tls_passphrase_env names (STRONGBOX_CA_PASSPHRASE). Keep a copy elsewhere: without
-    it no certificate can be issued or renewed.
+    variable that tls_passphrase_env names (by default STRONGBOX_CA_PASSPHRASE). Back it up: without
+    it, no certificate can be issued or renewed.
+
+    \b
+    Example:
+      strongbox ca init -i inventories/prod.py
     """
     cluster = declared(inventory)
     settings = cluster.shared.tls
@@ -254,7 +334,14 @@ def ca_init(inventory: str) -> None:
 @ca.command(name="show")
 @inventory_option
 def ca_show(inventory: str) -> None:
-    """Lists the authorities: stage, days left, fingerprint; needs no passphrase."""
+    """List the CAs with rotation stage, days left and fingerprint.
+
+    Needs no passphrase and contacts no host.
+
+    \b
+    Example:
+      strongbox ca show -i inventories/prod.py
+    """
     cluster = declared(inventory)
     _show_authorities(authority.load(cluster.shared.tls.authority_dir, cluster.name))
 

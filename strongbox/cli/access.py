@@ -27,13 +27,20 @@ _SHOWN = 3
 @click.command()
 @inventory_option
 @click.option("--json", "as_json", is_flag=True, help="Print JSON.")
-@click.option("--used", is_flag=True, help="Print instead what each has used, as access_rights.")
+@click.option("--used", is_flag=True,
+              help="Print the ACLs that each principal has actually used, "
+              "as access_acls.")  # fmt: skip
 def access(inventory: str, as_json: bool, used: bool) -> None:
-    """Lists applications, users and operators: how each gets in, and what it may do.
+    """List principals with their authentication, ACLs and quotas.
 
-    Rights, quotas and passwords are those in force, as a broker tells them; certificates are those
-    on record on this machine. Who has rights and no way in is marked, and who gets in and may do
-    nothing. Changes nothing, needs no passphrase.
+    ACLs, quotas and SCRAM users are read from a broker, and certificates from the list of issued
+    certificates on this machine. Principals that have ACLs but no credential are marked, as are
+    those that have a credential but no ACLs. Changes nothing and needs no passphrase.
+
+    \b
+    Examples:
+      strongbox access -i inventories/prod.py
+      strongbox access -i inventories/prod.py --used
     """
     from strongbox.running import access
 

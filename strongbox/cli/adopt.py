@@ -22,24 +22,25 @@ _RATE = MoveSettings.model_fields["throughput_mib"].default
 
 @click.command()
 @click.argument("servers", metavar="HOST:PORT", default="")
-@click.option("--topics", is_flag=True, help="Print its topics instead, as access_topics.")
-@click.option(
-    "--applications",
-    metavar="INVENTORY",
-    help="Print who speaks plaintext to the brokers of that inventory, which joined such a "
-    "cluster, and as access_rights what each needs.",
-)
+@click.option("--topics", is_flag=True,
+              help="Print the cluster's topics instead, as access_topics.")  # fmt: skip
+@click.option("--applications", metavar="INVENTORY",
+              help="List the clients that still use the plaintext ports of this inventory's "
+              "brokers, and print the ACLs that they need, as access_acls.")  # fmt: skip
 def adopt(servers: str, topics: bool, applications: str | None) -> None:
-    """Looks at a Kafka cluster that somebody else installed.
+    """Inspect an existing Kafka cluster before taking it over.
 
-    Says what stands in the way of taking it over, and how long that takes. Prints what belongs into
-    group_data/all.py of a new cluster whose brokers join it, for deploys/adopt.py. Changes nothing.
+    Reports what prevents a takeover and estimates its duration. Prints the settings for
+    group_data/all.py with which new brokers join that cluster, for deploys/adopt.py. Changes
+    nothing. See `strongbox help adopt`.
 
-    HOST:PORT is that cluster's address for applications, without TLS and logins.
+    HOST:PORT is a listener of the existing cluster that needs neither TLS nor authentication.
 
     \b
-    Example:
+    Examples:
       strongbox adopt kafka1.example:9092 >>group_data/all.py
+      strongbox adopt --topics kafka1.example:9092 >>group_data/all.py
+      strongbox adopt --applications inventories/prod.py
     """
     if applications:
         show_used(applications, plaintext=True)

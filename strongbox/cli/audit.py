@@ -57,27 +57,33 @@ class _Moment(click.ParamType[int]):
 
 @click.group(cls=Commands, invoke_without_command=True)
 @optional_inventory
-@click.option("--who", default="", help="An application, user or operator; may have * in it.")
-@click.option("--what", default="", help="A topic, group or request, such as orders, 'pay*' or "
+@click.option("--who", default="", help="Only this application, user or operator; * is a wildcard.")
+@click.option("--what", default="",
+              help="Only this topic, consumer group or request, such as orders, 'pay*' or "
               "DeleteTopics.")  # fmt: skip
 @click.option("--since", type=_Moment(), default="1d", show_default=True,
-              help="Such as 2026-03-01, 2026-03-01T14:30, 12h or 4w.")  # fmt: skip
-@click.option("--until", type=_Moment(), help="The same; now, if it is left out.")
-@click.option("--changes", is_flag=True, help="Only of topics, rights, settings and the like.")
-@click.option("--refused", is_flag=True, help="Only what was refused.")
+              help="Start of the period: a UTC time such as 2026-03-01 or 2026-03-01T14:30, or an "
+              "age such as 12h or 4w.")  # fmt: skip
+@click.option("--until", type=_Moment(), help="End of the period, in the same form. Default: now.")
+@click.option("--changes", is_flag=True,
+              help="Only changes, such as those of topics, ACLs and configuration.")  # fmt: skip
+@click.option("--refused", is_flag=True, help="Only requests and logins that were denied.")
 @click.option("--file", "files", multiple=True, type=_FILE,
-              help="Look there instead of on the hosts, such as into a SIEM's export with a record "
-              "a line. May be given again.")  # fmt: skip
+              help="Search this file instead of the hosts, such as a SIEM export with one event "
+              "per line. Can be repeated.")  # fmt: skip
 @click.option("--most", default=1000, show_default=True, type=click.IntRange(1, 100_000),
-              help="Show the newest so many, of each host.")  # fmt: skip
-@click.option("--json", "as_json", is_flag=True, help="Print the records as they were written.")
+              help="Maximum number of events for each host; the newest are shown.")  # fmt: skip
+@click.option("--json", "as_json", is_flag=True,
+              help="Print the events as they were logged, in JSON.")  # fmt: skip
 @click.pass_context
 def audit(
     context: click.Context, inventory: str | None, who: str, what: str, since: int,
     until: int | None, changes: bool, refused: bool, files: Sequence[Path], most: int,
     as_json: bool,
 ) -> None:  # fmt: skip
-    """Shows who read, wrote and changed what, and who was refused.
+    """Search the audit log for reads, writes, changes and denials.
+
+    Reads the audit events on the hosts, or those in files. See `strongbox help audit`.
 
     \b
     Examples:
@@ -117,16 +123,23 @@ def audit(
 @optional_inventory
 @click.pass_context
 def check_(context: click.Context, files: Sequence[Path], inventory: str | None) -> None:
-    """Tells whether records were changed or are missing, on the hosts or in FILES.
+    """Check the audit log's hash chain, on the hosts or in FILES.
 
-    Each record has the SHA-256 of the one before it. Whoever rules a host could write all of them
-    anew, so what proves most is what has left it: check what the SIEM exports, whole, with a record
-    a line.
+    Each event contains the SHA-256 of the one before it, which reveals events that were changed or
+    removed within a chain. A chain that was cut short or started again is not detected. Root on a
+    host could rewrite its whole chain, so the best evidence is a complete export from the SIEM,
+    with one event per line.
 
     \b
-    Exit code 0  each record follows one that is there
-              1  could not tell of each host
-              2  a record was changed, or is missing
+    Exit codes:
+      0  no break in the chain was found
+      1  unknown: not every host could be checked
+      2  an event was changed or is missing
+
+    \b
+    Examples:
+      strongbox audit check -i inventories/prod.py
+      strongbox audit check siem-export.jsonl
     """
     assert context.parent is not None
     found, all_told = _told(

@@ -13,6 +13,7 @@ from strongbox.cli.command import (
     COULD_NOT_TELL,
     DRIFTED,
     IN_STEP,
+    InventoryFirst,
     OneLine,
     inventory_argument,
     inventory_option,
@@ -21,30 +22,34 @@ from strongbox.cli.command import (
 from strongbox.roles.common.errors import OperatorError
 
 
-@click.command()
+@click.command(cls=InventoryFirst)
 @inventory_argument
 @click.option("--json", "as_json", is_flag=True, help="Print JSON.")
 @click.option("--prometheus", metavar="FILE", default=None,
               type=click.Path(path_type=Path, dir_okay=False),
-              help="Also write metrics, for node_exporter's textfile collector.")  # fmt: skip
-@click.option("-q", "--quiet", is_flag=True, help="Print nothing when all is well.")
+              help="Also write metrics to FILE, for node_exporter's "
+              "textfile collector.")  # fmt: skip
+@click.option("-q", "--quiet", is_flag=True, help="Print nothing if nothing needs attention.")
 def certs(inventory: str, as_json: bool, prometheus: Path | None, quiet: bool) -> None:
-    """Lists every certificate with its days left; changes nothing, needs no passphrase.
+    """List all certificates and the days until they expire.
+
+    Changes nothing and needs no passphrase. INVENTORY can also be given with -i. The kinds are:
 
     \b
-    store      on a host's disk
-    port       what a host shows to whoever connects
-    authority  on this machine, trusted by somebody
-    identity   given to an application or an operator with `strongbox client`
+    store      a certificate in a keystore on a host
+    port       the certificate that a port presents
+    authority  a CA on this machine that is still trusted
+    identity   a client certificate issued with `strongbox client`
 
     \b
-    Exit code 0  all is well
-              1  could not tell: a host or a port did not answer, or the inventory was refused
-              2  something has to be renewed, or a port shows something else than its file;
-                 also when something else could not be told
+    Exit codes:
+      0  nothing needs attention
+      1  unknown: a host or port did not answer, or the inventory was refused
+      2  a certificate must be renewed, or a port presents another one than its keystore has;
+         takes precedence over 1
 
     \b
-    Example, as a cron line that mails only when something has to be done:
+    Example, as a cron job that sends mail only if something needs attention:
       0 7 * * *  cd /etc/kafka-strongbox && .venv/bin/strongbox certs inventories/prod.py -q
     """
     from strongbox.cli import certs_report
@@ -80,13 +85,20 @@ def certs(inventory: str, as_json: bool, prometheus: Path | None, quiet: bool) -
 @inventory_option
 @click.argument("name")
 @click.option("--operator", is_flag=True, help="NAME was issued with --operator.")
-@click.option("--dry", is_flag=True, help="Only tell what would be done.")
+@click.option("--dry", is_flag=True, help="Only show what would be done.")
 def revoke(inventory: str, name: str, operator: bool, dry: bool) -> None:
-    """Ends at once what the key of an application or operator can do, as when it has leaked.
+    """Block a principal in Kafka at once with DENY ACLs.
 
-    Kafka asks nobody whether a certificate was revoked, so everything is denied to NAME instead, on
-    connections that are open too. The owner gets an identity of another name. Needs one broker that
-    answers; a second run changes nothing. For super users and hosts: `strongbox help revocation`.
+    Use it when the key of an application or operator is compromised. Kafka checks no CRL or OCSP,
+    so the certificate stays valid; instead, NAME is denied every operation, on open connections
+    too. Its owner needs a new bundle with another name.
+
+    Needs one reachable broker; a second run changes nothing. ACLs do not apply to super users or to
+    the REST API of Kafka Connect. For super users and hosts, see `strongbox help revocation`.
+
+    \b
+    Example:
+      strongbox revoke -i inventories/prod.py billing
     """
     from strongbox.running import revoke
 

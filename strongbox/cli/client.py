@@ -23,19 +23,26 @@ from strongbox.site.messages import ApplicationMessages
 @click.command()
 @inventory_option
 @click.argument("name")
-@click.option("--operator", is_flag=True, help="A person or tool that administers the cluster.")
+@click.option("--operator", is_flag=True,
+              help="Issue it for a person or tool that administers the cluster.")  # fmt: skip
 @click.option("--out", show_default="clients", type=click.Path(path_type=Path),
-              help="Folder in which the folder NAME is made.")  # fmt: skip
-@click.option("--listener", default="", help="One of kafka_listeners, in place of CLIENT.")
-@click.option("--mechanism", type=click.Choice([*MECHANISMS]), help="Which password of a user who "
-              "has two.")  # fmt: skip
-@click.option("--days", default=None, type=click.IntRange(1, 825), help="Default: tls_leaf_days.")
-@click.option("--renew", is_flag=True, help="Replace the bundle that is there. --out, "
-              "--location and --days stay as they were, unless they are given.")  # fmt: skip
-@click.option("--location", default="", help="Where the bundle will lie on the client's machine, "
-              "for the paths in its files.")  # fmt: skip
-@click.option("--forget", is_flag=True, help="Take NAME off the record instead: it is no longer "
-              "used, so no authority is kept for it. With --listener only there.")  # fmt: skip
+              help="Directory in which the folder NAME is created.")  # fmt: skip
+@click.option("--listener", default="",
+              help="Connect to this one of kafka_listeners instead of CLIENT.")  # fmt: skip
+@click.option("--mechanism", type=click.Choice([*MECHANISMS]),
+              help="SCRAM mechanism, for a user who has a password for both.")  # fmt: skip
+@click.option("--days", default=None, type=click.IntRange(1, 825),
+              help="Validity of the certificate. Default: tls_leaf_days.")  # fmt: skip
+@click.option("--renew", is_flag=True,
+              help="Replace an existing bundle. --out, --location and --days keep their previous "
+              "values unless they are given.")  # fmt: skip
+@click.option("--location", default="",
+              help="Path of the bundle on the client's machine, for the paths in "
+              "its files.")  # fmt: skip
+@click.option("--forget", is_flag=True,
+              help="Remove NAME from the list of issued certificates, so that CA rotations no "
+              "longer wait for it; with --listener, for that listener only. This does not "
+              "revoke it.")  # fmt: skip
 def client(
     inventory: str,
     name: str,
@@ -48,23 +55,30 @@ def client(
     location: str,
     forget: bool,
 ) -> None:
-    """Issues an identity: key, certificate and ready properties for Java and librdkafka.
+    """Issue a client bundle for an application or operator.
+
+    A bundle is a folder NAME with a private key, a certificate, a truststore and client properties
+    for Java and librdkafka. An application becomes the principal User:NAME and connects to the
+    CLIENT listener. It may do nothing until access_acls allows it: see `strongbox help rights`. If
+    messages_topics names the application, the bundle also configures message encryption.
+
+    With --operator, the principal is User:NAME@operators and connects to the INTERNAL listener. It
+    is a super user if NAME is admin or is listed in kafka_super_users.
+
+    With --listener, the bundle follows that listener's authentication. For SCRAM, NAME is one of
+    kafka_users, and the properties contain the password. For certificates of an external CA, the
+    owner adds their own key and certificate. For OIDC, the owner adds the client secret; NAME can
+    also be an e-mail domain, for all its users.
+
+    The bundle contains secrets (folder mode 0700, files 0600) and has no other copy. Hand it over
+    securely, then delete it. Its check.py diagnoses connection problems.
 
     \b
-    An application NAME becomes the principal User:NAME and connects to the CLIENT listener. It may
-    do nothing until access_rights allow it: `strongbox help rights`.
-    With --listener it connects to that one of kafka_listeners. Where users log in with a password,
-    NAME is one of kafka_users, and the properties hold that password in place of a certificate.
-    Where certificates of your company's authority are taken, they have a place for NAME's own key;
-    where its provider's tokens are, one for the secret that this gave NAME. There NAME can also be
-    a domain, for all people in it.
-    With --operator it becomes User:NAME@operators and connects to the INTERNAL listener; it is a
-    super user when it is admin, or named in kafka_super_users.
-
-    When messages_topics names it, it also gets what encrypts and decrypts its messages.
-
-    The folder NAME holds private keys: mode 0700, files 0600. It exists only here; hand it over by
-    a safe way and delete it. Its check.py tells the application's owner why it does not connect.
+    Examples:
+      strongbox client -i inventories/prod.py billing
+      strongbox client -i inventories/prod.py admin --operator
+      strongbox client -i inventories/prod.py billing --listener PARTNERS
+      strongbox client -i inventories/prod.py billing --renew
     """
     if forget and renew:
         raise click.UsageError("--forget and --renew exclude each other")

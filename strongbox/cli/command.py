@@ -42,8 +42,7 @@ optional_inventory, inventory_option = (
         envvar="STRONGBOX_INVENTORY",
         required=required,
         callback=_remember,
-        help="Inventory that declares the cluster, e.g. inventories/lab.py "
-        "(or set STRONGBOX_INVENTORY).",
+        help="Inventory file of the cluster. Default: $STRONGBOX_INVENTORY.",
     )
     for required in (False, True)
 )
@@ -82,6 +81,19 @@ class Commands(click.Group):
     def invoke(self, ctx: click.Context) -> Any:
         with _errors_exit_with_1():
             return super().invoke(ctx)
+
+
+class InventoryFirst(click.Command):
+    """A command whose first argument, the inventory, can be given with ``-i`` as for the others."""
+
+    def parse_args(self, ctx: click.Context, args: list[str]) -> list[str]:
+        for at, word in enumerate(args):
+            if word in ("-i", "--inventory") and args[at + 1 :]:
+                return super().parse_args(ctx, [args[at + 1], *args[:at], *args[at + 2 :]])
+            if word.startswith("--inventory="):
+                inventory = word.removeprefix("--inventory=")
+                return super().parse_args(ctx, [inventory, *args[:at], *args[at + 1 :]])
+        return super().parse_args(ctx, args)
 
 
 class FormerOption(click.Option):

@@ -20,17 +20,20 @@ _DO = ("pause", "resume", "restart")
 @click.argument("do", required=False, type=click.Choice(_DO))
 @click.argument("names", nargs=-1, metavar="[NAME]...")
 def connectors(inventory: str, as_json: bool, do: str | None, names: Sequence[str]) -> None:
-    """Lists connectors with their state, or pauses, resumes or restarts those of these names.
+    """List, pause, resume or restart Kafka Connect connectors.
 
-    What is paused stays so until it is resumed, whatever is deployed.
-
-    \b
-    Exit code 0  all that is not paused runs, or what was asked for is done
-              1  could not tell, or it was refused
-              2  a connector does not run
+    Without an action, lists all connectors with their state. A paused connector stays paused until
+    it is resumed, even across deploys.
 
     \b
-    Example:
+    Exit codes:
+      0  every connector that is not paused is running, or the action succeeded
+      1  unknown, or the request was refused
+      2  a connector is not running
+
+    \b
+    Examples:
+      strongbox connectors -i inventories/prod.py
       strongbox connectors -i inventories/prod.py restart shop-db
     """
     from strongbox.running import connectors as running

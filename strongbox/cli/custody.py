@@ -33,30 +33,41 @@ _ACCOUNT = "arn:aws:iam::ACCOUNT:role/"
 
 @click.group()
 def custody() -> None:
-    """Who can unwrap the volumes' keys, and the records kept of them on this machine.
+    """Manage the keys of the encrypted volumes and their backups.
+
+    Custody is key management for volumes. custody_kind selects who can unwrap their keys:
 
     \b
-    local    whoever has an age identity of one of custody_recipients
-    aws-kms  whoever the policy of the KMS key custody_kms_key lets
-    kmip     whoever the key platform lets use custody_kmip_key
-    vault    whoever a policy of Vault or OpenBao lets use custody_vault_key
+    local    holders of the age identity for one of custody_recipients
+    aws-kms  principals that the key policy of custody_kms_key allows
+    kmip     users that the key manager allows to use custody_kmip_key
+    vault    clients that a Vault or OpenBao policy allows to use custody_vault_key
 
-    The records in custody_records_dir (wrapped recovery keys, sealed header backups) open nothing
-    by themselves and are safe to commit. See `strongbox help custody`.
+    The key backups in custody_records_dir (wrapped recovery keys and encrypted LUKS headers) open
+    no volume by themselves and can be committed. See `strongbox help custody`.
+
+    \b
+    Example:
+      strongbox custody show -i inventories/prod.py
     """
 
 
 @custody.command()
 @click.option("-i", "--inventory", envvar="STRONGBOX_INVENTORY", default="",
-              help="Adds to the recipients that this inventory has already.")  # fmt: skip
+              help="Include this inventory's existing recipients in the "
+              "printed setting.")  # fmt: skip
 @click.option("--identity", "path", required=True, type=click.Path(path_type=Path),
-              help="File to make, mode 0600. Keep it out of version control.")  # fmt: skip
+              help="File to create, with mode 0600. Keep it out of version control.")  # fmt: skip
 def init(inventory: str, path: Path) -> None:
-    """Makes an age identity; never overwrites one.
+    """Create an age identity; never overwrite one.
 
-    Every operator who must be able to unlock alone makes one, and passes on the recipient only.
-    Keep a copy where a fire here does not reach: volumes open with an identity or their recovery
-    key, and recovery keys are wrapped to the same recipients.
+    Each operator who must be able to unlock volumes alone creates an identity (a private key) and
+    shares only its recipient (the public key). Keep a copy off site: recovery keys are wrapped to
+    the same recipients, so they do not help if every identity is lost.
+
+    \b
+    Example:
+      strongbox custody init --identity ~/payments.age
     """
     path = path.expanduser()  # no shell does it in --identity=~/…
     recipient = identity.create(path)
@@ -83,7 +94,14 @@ def init(inventory: str, path: Path) -> None:
 @custody.command()
 @inventory_option
 def show(inventory: str) -> None:
-    """Lists who can unwrap, and the newest record of every volume; asks nobody for a key."""
+    """List who can unwrap keys, and each volume's newest backups.
+
+    Reads only the settings and the key backups on this machine, and unwraps no key.
+
+    \b
+    Example:
+      strongbox custody show -i inventories/prod.py
+    """
     cluster = declared(inventory)
     settings = cluster.shared.custody
     keeper = settings.custody()
@@ -106,16 +124,25 @@ def show(inventory: str) -> None:
 @inventory_option
 @click.argument("host")
 @click.argument("volume")
-@click.option("--epoch", type=click.IntRange(min=1), default=None, help="Default: the newest.")
-@click.option("--yes-print", is_flag=True, help="Print it although the output is no terminal.")
+@click.option("--epoch", type=click.IntRange(min=1), default=None,
+              help="Generation of the recovery key. Default: the newest.")  # fmt: skip
+@click.option("--yes-print", is_flag=True,
+              help="Print the key even if the output is not a terminal.")  # fmt: skip
 def recover(inventory: str, host: str, volume: str, epoch: int | None, yes_print: bool) -> None:
-    """Prints the recovery key of a volume, for when nothing else opens it.
+    """Print the recovery key of a volume.
+
+    Use it when nothing else unlocks the volume. On the host or in a rescue system, run the
+    following and type the key, including its dashes:
 
     \b
-    On the host (rescue system or not):
       cryptsetup open /dev/disk/by-label/strongbox-VOLUME strongbox-VOLUME
-    and type it, dashes included. Whoever sees it can open the disk: rotate it afterwards with
-    deploys/rotate_volume_keys.py --data volumes_rotate=recovery.
+
+    Anyone who sees the key can open the disk, so rotate it afterwards with
+    `deploys/rotate_volume_keys.py --data volumes_rotate=recovery`.
+
+    \b
+    Example:
+      strongbox custody recover -i inventories/prod.py kafka1 main
     """
     cluster = declared(inventory)
     settings = cluster.shared.custody
@@ -144,11 +171,16 @@ def recover(inventory: str, host: str, volume: str, epoch: int | None, yes_print
 @custody.command()
 @inventory_option
 def rewrap(inventory: str) -> None:
-    """Wraps all records under the present recipients or key.
+    """Rewrap all key backups for the current recipients or key.
 
-    Run it after a change of them or of custody_kind; it can be stopped and run again at any time.
-    What the hosts keep is renewed by deploys/rotate_volume_keys.py. Recipients who left could have
-    kept what they could read: run it with --data volumes_rotate=all for them.
+    Run it after changing the recipients, the wrapping key or custody_kind. It can be interrupted
+    and repeated at any time. The wrapped keys on the hosts are renewed separately, by
+    deploys/rotate_volume_keys.py. A removed recipient may have kept keys: in that case, run that
+    deploy with `--data volumes_rotate=all`.
+
+    \b
+    Example:
+      strongbox custody rewrap -i inventories/prod.py
     """
     cluster = declared(inventory)
     settings = cluster.shared.custody
@@ -178,26 +210,28 @@ def rewrap(inventory: str) -> None:
 @custody.command(cls=WithFormerOptions)
 @inventory_option
 @click.option("--admin-role", default=f"{_ACCOUNT}strongbox-admin", show_default=True,
-              help="Runs the key and can use it for nothing.")  # fmt: skip
+              help="IAM role that administers the key but cannot use it.")  # fmt: skip
 @renamed_option("--operator-role", "controller_role", former="--controller-role",
                 default=f"{_ACCOUNT}strongbox-controller", show_default=True,
-                help="Of whoever runs the deploys.")  # fmt: skip
+                help="IAM role of the operators who run the deploys.")  # fmt: skip
 @click.option("--host-role", default=f"{_ACCOUNT}strongbox-{{host}}", show_default=True,
-              help="Of each host's instance profile; {host} becomes its name.")  # fmt: skip
-@click.option("--key", "part", flag_value="key", help="Only the policy of the key.")
+              help="IAM role of each host's instance profile; {host} is replaced by the host's "
+              "name.")  # fmt: skip
+@click.option("--key", "part", flag_value="key", help="Print only the key policy.")
 @renamed_option("--operator", "part", former="--controller", flag_value="controller",
-                help="Only the operator's.")  # fmt: skip
-@click.option("--host", "only", default="", help="Only that of this host's role.")
+                help="Print only the policy of the operators' role.")  # fmt: skip
+@click.option("--host", "only", default="", help="Print only the policy of this host's role.")
 def policy(
     inventory: str, admin_role: str, controller_role: str, host_role: str, part: str, only: str
 ) -> None:
-    """Prints what has to be permitted where the keys are held, and nothing more.
+    """Print the minimal permissions for AWS KMS, Vault or KMIP.
 
-    Only hosts with volumes_unlock = 'boot' get rights. The options are for aws-kms, where ACCOUNT
-    in a role becomes the key's account:
+    Only hosts with volumes_unlock = 'boot' get permissions. The options apply to aws-kms; ACCOUNT
+    in a role is replaced by the account of the key.
 
     \b
-      strongbox custody policy -i INVENTORY --key >key.json
+    Example:
+      strongbox custody policy -i inventories/prod.py --key >key.json
       aws kms put-key-policy --key-id ARN --policy-name default --policy file://key.json
     """
     cluster = declared(inventory)

@@ -15,6 +15,7 @@ from strongbox.cli.command import (
     COULD_NOT_TELL,
     DRIFTED,
     IN_STEP,
+    InventoryFirst,
     OneLine,
     inventory_argument,
     table,
@@ -29,13 +30,14 @@ _YEAR = datetime.timedelta(days=365)
 _day = click.DateTime(["%Y-%m-%d"])
 
 
-@click.command()
+@click.command(cls=InventoryFirst)
 @inventory_argument
-@click.option("--from", "begins", type=_day, help="First day. Default: a year before the last.")
+@click.option("--from", "begins", type=_day,
+              help="First day. Default: one year before the last day.")  # fmt: skip
 @click.option("--to", "ends", type=_day, help="Last day. Default: today.")
-@click.option("--json", "as_json", is_flag=True, help="Print JSON, and write no page.")
+@click.option("--json", "as_json", is_flag=True, help="Print JSON instead of writing the page.")
 @click.option("-o", "--output", type=click.Path(path_type=Path, dir_okay=False),
-              help="The page. Default: history.html beside the reports.")  # fmt: skip
+              help="File for the page. Default: history.html next to the reports.")  # fmt: skip
 def evidence(
     inventory: str,
     begins: datetime.datetime | None,
@@ -43,15 +45,21 @@ def evidence(
     as_json: bool,
     output: Path | None,
 ) -> None:
-    """Compares all reports that verifications have kept, and writes one page about them.
+    """Summarise the stored compliance reports of a period.
 
-    Since when does each claim hold? What failed, and how long until it was mended? Which weaker
-    choices were in force, and who declared them? Contacts no host.
+    Compares the reports of deploys/verify.py and writes one HTML page. It shows since when each
+    check has passed, which checks failed and how long the fix took, and which weaker settings were
+    in force and who committed them. Contacts no host. INVENTORY can also be given with -i.
 
     \b
-    Exit code 0  nothing is open
-              1  could not tell: there is no report, one was changed, or the inventory was refused
-              2  a claim that failed was not seen to hold again
+    Exit codes:
+      0  no finding is open
+      1  unknown: there is no report, a report was modified, or the inventory was refused
+      2  a check failed and has not passed since
+
+    \b
+    Example:
+      strongbox evidence inventories/prod.py --from 2026-01-01 --to 2026-12-31
     """
     from strongbox.roles.common import files
     from strongbox.roles.evidence.history import History

@@ -1,4 +1,4 @@
-"""The folder that an operator keeps a cluster in, and the manual that messages name pages of."""
+"""``strongbox new``: the folder that an operator keeps a cluster in."""
 
 from __future__ import annotations
 
@@ -9,25 +9,24 @@ import click
 from strongbox import project
 from strongbox.cli.command import OneLine
 
-_MANUAL = Path(project.__file__).parents[1] / "docs"
-
 
 @click.command()
 @click.argument("name")
-@click.option(
-    "--on",
-    "place",
-    type=click.Choice([*project.EXAMPLES]),
-    default="premises",
-    show_default=True,
-    help="Where the hosts are, for the example to begin with.",
-)
+@click.option("--on", "place", type=click.Choice([*project.EXAMPLES]), default="premises",
+              show_default=True,
+              help="Where the hosts run; selects the example inventory.")  # fmt: skip
 def new(name: str, place: str) -> None:
-    """Writes the folder NAME for a cluster of that name: small, to be committed.
+    """Create the folder for a new cluster.
 
-    It has an inventory and settings to fill in, a file for each deploy, and a README with the next
-    steps. Run again, or as `strongbox new .` in the folder, it adds what is missing and changes
-    nothing.
+    The folder NAME gets an inventory and settings to fill in, a file for each deploy, and a README
+    with the next steps. NAME is also the name of the cluster. Keep the folder in version control.
+
+    In an existing folder (`strongbox new .`), the command adds missing files and changes no others.
+
+    \b
+    Examples:
+      strongbox new payments
+      strongbox new payments --on aws
     """
     folder = Path(name).resolve()
     there = folder.exists()
@@ -46,22 +45,3 @@ def new(name: str, place: str) -> None:
         click.echo("\n".join(["added:", *(f"  {path.relative_to(folder)}" for path in added)]))
     else:
         click.echo(f"{name}: {len(added)} files; what to do next is in {name}/README.md")
-
-
-@click.command("help")
-@click.argument("page", required=False)
-def manual(page: str | None) -> None:
-    """Shows a PAGE of the manual, or which there are."""
-    pages = {path.stem: path for path in sorted(_MANUAL.glob("*.md"))}
-    if page is None:
-        for name, path in pages.items():
-            title = path.read_text(encoding="utf-8").partition("\n")[0].removeprefix("# ")
-            click.echo(f"  {name:<{max(map(len, pages))}}  {title}")
-    elif page in pages:
-        click.echo_via_pager(pages[page].read_text(encoding="utf-8"))
-    else:
-        speak = [name for name, path in pages.items() if page in path.read_text(encoding="utf-8")]
-        raise OneLine(
-            f"there is no page {page!r}: `strongbox help` lists them"
-            + (f"; {', '.join(speak)} speak of it" if speak else "")
-        )

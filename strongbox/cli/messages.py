@@ -30,9 +30,13 @@ _TOO_MANY = (
 
 @click.group()
 def messages() -> None:
-    """Topics whose messages applications encrypt, as messages_topics declares them.
+    """Manage end-to-end encryption of messages by applications.
 
-    See `strongbox help messages`.
+    The setting messages_topics declares the encrypted topics. See `strongbox help messages`.
+
+    \b
+    Example:
+      strongbox messages keys -i inventories/prod.py
     """
 
 
@@ -40,15 +44,19 @@ def messages() -> None:
 @inventory_option
 @click.argument("name")
 @click.option("--out", show_default="where it was made", type=click.Path(path_type=Path),
-              help="Folder that has the bundle NAME.")  # fmt: skip
-@click.option(
-    "--location", default="", help="Where the client has the bundle, when it is not here."
-)
+              help="Directory that contains the bundle NAME.")  # fmt: skip
+@click.option("--location", default="",
+              help="Path of the bundle on the client's machine, if the bundle is "
+              "not here.")  # fmt: skip
 def settings(inventory: str, name: str, out: Path | None, location: str) -> None:
-    """Prints messages.properties of the application NAME, as its bundle has it; no secret.
+    """Print messages.properties for the application NAME.
 
-    For after a change of messages_topics or of a writer's signing key: the rest of the bundle stays
-    as it is.
+    Use it to update a bundle after messages_topics or a writer's signing key has changed; the rest
+    of the bundle stays valid. The output contains no secret.
+
+    \b
+    Example:
+      strongbox messages settings -i inventories/prod.py billing >messages.properties
     """
     cluster = declared(inventory)
     application = ApplicationMessages(cluster, name)
@@ -76,13 +84,18 @@ def settings(inventory: str, name: str, out: Path | None, location: str) -> None
 @messages.command()
 @inventory_option
 @click.option("--role", default="arn:aws:iam::ACCOUNT:role/{name}", show_default=True,
-              help="Of each application in AWS; {name} becomes its name.")  # fmt: skip
+              help="IAM role of each application. {name} is replaced by the application's name, "
+              "and ACCOUNT by the account of the key.")  # fmt: skip
 def policy(inventory: str, role: str) -> None:
-    """Prints what writers and readers have to be permitted where their keys are held.
+    """Print the KMS or Vault permissions for writers and readers.
 
-    For AWS KMS, statements to add to the policy of the key, or of each key by its ARN; they allow
-    an application its own topics only. ACCOUNT becomes the key's account. For Vault, a policy for
-    each application.
+    For AWS KMS, prints statements to add to the key policy, listed by ARN if there are several
+    keys. They allow each application only its own topics. For Vault, prints a policy for each
+    application.
+
+    \b
+    Example:
+      strongbox messages policy -i inventories/prod.py
     """
     declared_topics = declared(inventory).messages
     statements = kms(
@@ -104,7 +117,7 @@ _client_option = click.option(
     default="clients/admin/librdkafka.properties",
     show_default=True,
     type=click.Path(path_type=Path),
-    help="Of an operator's bundle.",
+    help="librdkafka.properties of an operator's bundle, for reading the topics.",
 )
 
 
@@ -113,10 +126,15 @@ _client_option = click.option(
 @click.argument("topics", nargs=-1, metavar="[TOPIC]...")
 @_client_option
 def keys(inventory: str, topics: Sequence[str], client: Path) -> None:
-    """Lists which keys the records of topics still need; reads all of them, without any key.
+    """List the keys that the records of topics still need.
 
-    Without a TOPIC, those of messages_topics. Others, such as mirrors, can be named too; '*' is all
-    that the cluster has.
+    Reads all records of the topics, without decrypting them. The default is the topics in
+    messages_topics. You can name others, such as mirrored topics, or `'*'` for all topics.
+
+    \b
+    Examples:
+      strongbox messages keys -i inventories/prod.py
+      strongbox messages keys -i inventories/prod.py '*'
     """
     wanted = declared(inventory).messages
     names = topics or [*wanted.topics]
@@ -131,10 +149,11 @@ def keys(inventory: str, topics: Sequence[str], client: Path) -> None:
 @click.argument("version", type=click.IntRange(min=1), default=None, required=False)
 @_client_option
 @click.option("--token-file", default="~/.vault-token", show_default=True,
-              help="Of Vault, as `vault login` writes it.")  # fmt: skip
-@click.option("--erase", default="", metavar="KEY", help="KEY again, when records that need it are "
-              "to be lost.")  # fmt: skip
-@click.option("--dry", is_flag=True, help="Only tell what would be done.")
+              help="File with the Vault token, as `vault login` writes it.")  # fmt: skip
+@click.option("--erase", default="", metavar="KEY",
+              help="Repeat KEY to disable it even though records still need it. They become "
+              "unreadable.")  # fmt: skip
+@click.option("--dry", is_flag=True, help="Only show what would be done.")
 def disable(
     inventory: str,
     key: str,
@@ -144,17 +163,21 @@ def disable(
     erase: str,
     dry: bool,
 ) -> None:
-    """Has AWS KMS or Vault no longer open what KEY encrypted, unless a record needs it.
+    """Disable a key in AWS KMS or Vault unless a record needs it.
 
-    KEY and VERSION are written as `strongbox messages keys` shows them. In Vault all versions up to
-    VERSION end, and all there are without one.
+    Write KEY and VERSION as `strongbox messages keys` shows them. In Vault, all versions up to
+    VERSION are disabled, or all existing versions if it is omitted.
 
-    Reads all topics of the cluster first, as mirrors, dead-letter topics and those of Kafka Streams
-    need keys too; other clusters have to be asked with `strongbox messages keys`. Nothing is
-    deleted: the answer says how to undo it.
+    The command first reads all topics of the cluster, because mirrored, dead-letter and Kafka
+    Streams topics need keys too. Check other clusters yourself with `strongbox messages keys`.
+    Nothing is deleted, and the output says how to undo the change.
 
-    In AWS it takes kms:DescribeKey and kms:DisableKey; in Vault `read` on MOUNT/keys/NAME and
-    `update` on its `config` and `rotate`.
+    In AWS it needs kms:DescribeKey and kms:DisableKey. In Vault it needs `read` on MOUNT/keys/NAME,
+    and `update` on that key's `config` and `rotate`.
+
+    \b
+    Example:
+      strongbox messages disable -i inventories/prod.py vault:transit/orders 3 --dry
     """
     cluster = declared(inventory)
     try:

@@ -23,18 +23,26 @@ _PLACE = re.compile(r'^rule_files: \["(.+)/rules\.yml"\]$', re.MULTILINE)
 @click.command()
 @inventory_option
 @click.option("--out", show_default="metrics", type=click.Path(path_type=Path),
-              help="Folder in which one with the cluster's name is made.")  # fmt: skip
-@click.option("--location", default="", help="Where that folder will lie on Prometheus' machine, "
-              "for the paths in its files.")  # fmt: skip
-@click.option("--renew", is_flag=True, help="Give Prometheus a new key and certificate.")
-@click.option("--forget", is_flag=True, help="Take them off the record instead: Prometheus no "
-              "longer uses them, so no authority is kept for them.")  # fmt: skip
+              help="Directory in which a folder with the cluster's name is created.")  # fmt: skip
+@click.option("--location", default="",
+              help="Path of that folder on the Prometheus server, for the paths in "
+              "its files.")  # fmt: skip
+@click.option("--renew", is_flag=True, help="Issue a new key and certificate for Prometheus.")
+@click.option("--forget", is_flag=True,
+              help="Remove Prometheus from the list of issued certificates, so that CA rotations "
+              "no longer wait for it.")  # fmt: skip
 def metrics(inventory: str, out: Path | None, location: str, renew: bool, forget: bool) -> None:
-    """Writes what Prometheus needs: an identity, the hosts, rules for alerts; and a dashboard.
+    """Write the Prometheus configuration and a Grafana dashboard.
 
-    Hosts show metrics once metrics_port is set in group_data/all.py, and deploys/site.py has run.
-    Run this again when hosts have come or gone: --out and --location stay as they were, unless they
-    are given. It asks for the authorities' passphrase only when it issues an identity.
+    Writes a client certificate, the scrape targets, alert rules and a dashboard. Hosts serve
+    metrics once metrics_port is set in group_data/all.py and deploys/site.py has run.
+
+    Run it again after adding or removing hosts; --out and --location keep their previous values
+    unless they are given. The CA passphrase is needed only when a certificate is issued.
+
+    \b
+    Example:
+      strongbox metrics -i inventories/prod.py --location /etc/prometheus/payments
     """
     if forget and renew:
         raise click.UsageError("--forget and --renew exclude each other")

@@ -57,20 +57,22 @@ _NEVER_COPIED = re.compile(r"(__|\.).*|.*[.-]internal|.*\.replica")
 
 @click.command(cls=WithFormerOptions)
 @inventory_option
-@click.option(
-    "--to", "other", required=True, metavar="INVENTORY", help="That of the other cluster."
-)
+@click.option("--to", "other", required=True, metavar="INVENTORY",
+              help="Inventory of the other cluster.")  # fmt: skip
 @click.option("--out", default="mirror", show_default=True, type=click.Path(path_type=Path),
-              help="Folder for its identities and configuration.")  # fmt: skip
-@click.option("--location", default="", help="Where that folder will lie on MirrorMaker's machine, "
-              "for the paths in its files.")  # fmt: skip
-@click.option("--renew", is_flag=True, help="Replace what is there. --location stays as it was, "
-              "unless it is given.")  # fmt: skip
+              help="Directory for the bundles and the configuration.")  # fmt: skip
+@click.option("--location", default="",
+              help="Path of that directory on the MirrorMaker machine, for the paths in its "
+              "files.")  # fmt: skip
+@click.option("--renew", is_flag=True,
+              help="Replace the existing bundles and configuration. --location keeps its previous "
+              "value unless it is given.")  # fmt: skip
 @renamed_option("--lag", "left", former="--left", is_flag=True,
-                help="Tell instead how many messages are not copied yet, or, "
-                "of a cluster that is gone, when the last one was written that was.")  # fmt: skip
-@click.option("--resume", is_flag=True, help="Have MirrorMaker, which is stopped, copy nothing "
-              "that is there already.")  # fmt: skip
+                help="Show the replication lag of each topic. If the source is down, show the "
+                "time of the last mirrored message.")  # fmt: skip
+@click.option("--resume", is_flag=True,
+              help="Set the offsets of a stopped MirrorMaker, so that it skips the messages that "
+              "the target already has.")  # fmt: skip
 def mirror(
     inventory: str,
     other: str,
@@ -80,15 +82,17 @@ def mirror(
     left: bool,
     resume: bool,
 ) -> None:
-    """Writes what MirrorMaker 2 needs to copy topics between two clusters, both ways.
+    """Configure MirrorMaker 2 between two clusters.
 
-    It copies to the other what each declares in access_topics, under the same names. Applications
-    that change sides go on where their groups were. Encrypted topics stay encrypted.
+    Writes client bundles and a configuration that mirrors the access_topics of each cluster to the
+    other one, under the same names. After a failover, consumer groups resume from translated
+    offsets. Encrypted topics stay encrypted. See `strongbox help other-site`.
 
     \b
-    Example, on the machine that copies, with Apache's archive:
+    Examples (the second runs on the MirrorMaker machine, from Apache's Kafka archive):
       strongbox mirror -i inventories/payments.py --to inventories/standby.py
       bin/connect-mirror-maker.sh mirror/mirror.properties
+      strongbox mirror -i inventories/payments.py --to inventories/standby.py --lag
     """
     clusters = [declared(inventory), declared(other)]
     names = [cluster.name for cluster in clusters]

@@ -1,8 +1,12 @@
-"""Topics, rights and quotas as they are declared: pyinfra INVENTORY deploys/access.py
+"""Apply the declared topics, ACLs and quotas.
 
-Shows what comes (+) and what goes (-); --dry only shows it. What is not declared stays, unless
-access_complete names its kind; a topic goes only with --data access_delete_topics=NAME. A run that
-was killed is finished by the same command. See `strongbox help rights`.
+Prints additions (+) and removals (-). Undeclared ACLs and quotas are kept unless access_complete
+lists their kind. A topic is deleted only if access_delete_topics names it. See `strongbox help
+rights`.
+
+Examples:
+    pyinfra INVENTORY deploys/access.py --dry
+    pyinfra INVENTORY deploys/access.py --data access_delete_topics=bills
 """
 
 from strongbox.roles.access.deploy import declare

@@ -1,9 +1,14 @@
-"""A cluster that somebody else installed goes to these brokers: pyinfra INVENTORY deploys/adopt.py
+"""Take over an existing cluster, one phase per run.
 
-One phase a run: they join it, then they lead its partitions, then the old brokers have none; once
-applications have left the old ports, brokers speak TLS to one another, and those ports close.
---data adopt_back=True goes one phase back, and --data adopt_replace=NUMBER empties one old broker.
-A run that was killed is finished by the same command. See `strongbox help adopt`.
+The new brokers join the cluster, then lead its partitions, then hold all replicas. Once
+applications have left the plaintext ports, the brokers switch to TLS between them and close those
+ports. adopt_rollback rolls back one phase, and adopt_replace drains one old broker. See `strongbox
+help adopt`.
+
+Examples:
+    pyinfra INVENTORY deploys/adopt.py
+    pyinfra INVENTORY deploys/adopt.py --data adopt_rollback=True
+    pyinfra INVENTORY deploys/adopt.py --data adopt_replace=1
 """
 
 from pyinfra import host

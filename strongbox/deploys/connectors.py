@@ -1,9 +1,11 @@
-"""Connectors as they are declared: pyinfra INVENTORY deploys/connectors.py
+"""Apply the declared Kafka Connect connectors.
 
-After deploys/site.py, which installs plugins and issues certificates, and deploys/access.py, which
-allows connectors what they need. Shows what comes (+) and what goes (-); --dry only shows it. What
-is not declared stays, unless connectors_complete is set. A run that was killed is finished by the
-same command. See `strongbox help connect`.
+Run it after deploys/site.py, which installs plugins and issues certificates, and deploys/access.py,
+which creates the connectors' ACLs. Prints additions (+) and removals (-). Undeclared connectors are
+kept unless connectors_complete is set. See `strongbox help connect`.
+
+Example:
+    pyinfra INVENTORY deploys/connectors.py
 """
 
 from strongbox.roles.connect.files import USER

@@ -1,7 +1,11 @@
-"""EBS volumes under a customer's KMS key: pyinfra INVENTORY deploys/ebs.py
+"""Create and attach EBS volumes that your own KMS key encrypts.
 
-Run it before deploys/site.py, and after a volume was declared. It makes what is missing and refuses
-what is not encrypted under the key; it never detaches or deletes anything: `strongbox help aws`.
+Run it before deploys/site.py, and again after declaring a volume. It creates missing volumes and
+refuses those that are not encrypted with the key. It never detaches or deletes anything. See
+`strongbox help aws`.
+
+Example:
+    pyinfra INVENTORY deploys/ebs.py
 """
 
 from strongbox.roles.ebs.deploy import provision

@@ -1,7 +1,11 @@
-"""Moves brokers onto encrypted EBS volumes: pyinfra INVENTORY deploys/ebs_reencrypt.py
+"""Move brokers to encrypted EBS volumes.
 
-One broker at a time, and only while the cluster can spare it. The old volume is kept until it is
-named in a run of its own: --data ebs_delete_old=vol-… See `strongbox help aws`.
+Handles one broker at a time, and only when it is safe to stop. The old volume is kept until a
+separate run names it in ebs_delete_old. See `strongbox help aws`.
+
+Examples:
+    pyinfra INVENTORY deploys/ebs_reencrypt.py
+    pyinfra INVENTORY deploys/ebs_reencrypt.py --data ebs_delete_old=vol-0123456789abcdef0
 """
 
 from functools import partial

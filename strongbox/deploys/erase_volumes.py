@@ -1,7 +1,10 @@
-"""Crypto-erase of a disk that leaves: pyinfra INVENTORY deploys/erase_volumes.py
+"""Crypto-erase a disk before it is decommissioned.
 
---data volumes_erase_confirm=DISK, its serial or LUKS UUID. Stop the service, unmount and close the
-volume first. Afterwards no key and no backup opens it.
+First stop the service, then unmount and close the volume. DISK is the disk's serial number or LUKS
+UUID. This cannot be undone. See `strongbox help volume-keys`.
+
+Example:
+    pyinfra INVENTORY deploys/erase_volumes.py --data volumes_erase_confirm=DISK
 """
 
 from strongbox.roles.volumes.keys import deploy as keys

@@ -1,9 +1,11 @@
-"""The Java heap of one host's service in a file, for support.
+"""Write a Java heap dump of one host's service.
 
-pyinfra INVENTORY deploys/heap_dump.py --data hardening_heap_dump=HOST
+The dump contains keys and messages in clear text. It is therefore stored on the encrypted volume,
+is readable only by root, and is deleted after hardening_heap_dump_minutes. See `strongbox help
+hardening`.
 
-It holds keys and messages in clear text, so it lies on the encrypted volume, only root can read it,
-and it is removed after hardening_heap_dump_minutes.
+Example:
+    pyinfra INVENTORY deploys/heap_dump.py --data hardening_heap_dump=HOST
 """
 
 from pyinfra import host

@@ -1,8 +1,11 @@
-"""From ZooKeeper to controllers, one phase a run: pyinfra INVENTORY deploys/migrate_to_kraft.py
+"""Migrate from ZooKeeper to KRaft, one phase per run.
 
-Does what site.py does, with the cluster in its next phase, and ends when that is complete. --data
-migrate_back=True goes one phase back. A run that was killed is finished by the same command. See
-`strongbox help migration`.
+Does what deploys/site.py does, with the cluster in its next phase, and waits until that phase is
+complete. migrate_rollback rolls back one phase. See `strongbox help migration`.
+
+Examples:
+    pyinfra INVENTORY deploys/migrate_to_kraft.py
+    pyinfra INVENTORY deploys/migrate_to_kraft.py --data migrate_rollback=True
 """
 
 from dataclasses import replace

@@ -1,8 +1,12 @@
-"""Spreads partitions over brokers, racks and disks: pyinfra INVENTORY deploys/move_partitions.py
+"""Reassign partitions to balance brokers, racks and disks.
 
-Run it after brokers were added. --data move_off=HOST empties a broker that leaves and takes it out
-of the cluster, whether it still runs or not. --data move_cancel=True ends what is under way. A run
-that was killed is finished by the same command. See `strongbox help operations`.
+Run it after adding brokers. move_off drains a broker and removes it from the cluster, whether or
+not it still runs. move_cancel cancels the reassignments in progress. See `strongbox help scaling`.
+
+Examples:
+    pyinfra INVENTORY deploys/move_partitions.py
+    pyinfra INVENTORY deploys/move_partitions.py --data move_off=kafka3
+    pyinfra INVENTORY deploys/move_partitions.py --data move_cancel=True
 """
 
 from strongbox.roles.common.operations import once

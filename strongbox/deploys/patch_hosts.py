@@ -1,8 +1,12 @@
-"""Updates of all hosts' packages, Java among them: pyinfra INVENTORY deploys/patch_hosts.py
+"""Update the packages of all hosts, including Java, with a rolling restart.
 
-One host at a time, and only while the cluster can spare it. A host reboots when its newest kernel
-does not run, or with --data patch_reboot=True, and its volumes are opened again. A run that was
-killed is finished by the same command. See `strongbox help operations`.
+Handles one host at a time, and only when it is safe to stop. A host is rebooted if it does not run
+its newest kernel, or if patch_reboot is set; its volumes are then unlocked again. See `strongbox
+help restarts`.
+
+Examples:
+    pyinfra INVENTORY deploys/patch_hosts.py
+    pyinfra INVENTORY deploys/patch_hosts.py --data patch_reboot=True
 """
 
 from functools import partial

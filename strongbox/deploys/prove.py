@@ -1,7 +1,11 @@
-"""What only crashes can show, in labs and staging: strongbox prove INVENTORY --confirm CLUSTER
+"""Crash brokers to test that no data leaks (labs and staging only).
 
-Sends canary messages, makes one broker after the other run out of memory and crash, and searches
-every host for what should not be there. Ends with a verification. See `strongbox help verify`.
+Sends canary messages, makes one broker at a time run out of memory and crash, and searches every
+host for the canaries. It ends with a verification and has no dry run. Start it with `strongbox
+prove`. See `strongbox help verify`.
+
+Example:
+    strongbox prove INVENTORY --confirm CLUSTER
 """
 
 from strongbox.roles.common.operations import once

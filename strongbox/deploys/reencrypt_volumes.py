@@ -1,7 +1,10 @@
-"""A new volume key for one volume, online: pyinfra INVENTORY deploys/reencrypt_volumes.py
+"""Re-encrypt one LUKS volume online with a new volume key.
 
---data volumes_reencrypt_confirm=HOST/VOLUME. All its data is written anew, which takes long; after
-a power cut run deploys/unlock.py, then this again.
+All data on the volume is rewritten, which takes a long time. After a power failure, run
+deploys/unlock.py and then this deploy again. See `strongbox help volume-keys`.
+
+Example:
+    pyinfra INVENTORY deploys/reencrypt_volumes.py --data volumes_reencrypt_confirm=HOST/VOLUME
 """
 
 from strongbox.roles.volumes.keys import deploy as keys

@@ -1,6 +1,9 @@
-"""A damaged LUKS header from its sealed backup: pyinfra INVENTORY deploys/restore_header.py
+"""Restore a damaged LUKS header from its encrypted backup.
 
---data volumes_restore=HOST/VOLUME. Refuses when the header is intact.
+The run is refused if the header is intact. See `strongbox help volume-keys`.
+
+Example:
+    pyinfra INVENTORY deploys/restore_header.py --data volumes_restore=HOST/VOLUME
 """
 
 from strongbox.roles.volumes.keys import deploy as keys

@@ -1,9 +1,12 @@
-"""New certificates and authorities for a live cluster: pyinfra INVENTORY deploys/rotate_certs.py
+"""Renew certificates or rotate CAs in a running cluster.
 
-Renews what is due. --data rotate=leaf renews every certificate, --data rotate=ca replaces the
-authorities, --data rotate=recover brings back a cluster whose certificates have expired. Nothing is
-restarted otherwise. A run that was killed is finished by the same command. See
-`strongbox help rotation`.
+By default, renews the certificates that are due. `rotate=leaf` renews all certificates, and
+`rotate=ca` replaces the CAs; neither restarts a service. `rotate=recover` recovers a cluster whose
+certificates have expired, with restarts. See `strongbox help rotation`.
+
+Examples:
+    pyinfra INVENTORY deploys/rotate_certs.py
+    pyinfra INVENTORY deploys/rotate_certs.py --data rotate=ca --data rotate_ca=clients
 """
 
 from pyinfra import host

@@ -1,7 +1,11 @@
-"""New keys for LUKS volumes while everything runs: pyinfra INVENTORY deploys/rotate_volume_keys.py
+"""Rotate the machine keys or recovery keys of the LUKS volumes.
 
---data volumes_rotate=volume (the machine keys, unless said otherwise), recovery or all. One host
-after the other; nothing is restarted. A run that was killed is finished by the next one.
+volumes_rotate selects `machine` (the default), `recovery` or `all`. Handles one host at a time and
+restarts nothing. The volume key, which encrypts the data, stays the same:
+deploys/reencrypt_volumes.py replaces that. See `strongbox help volume-keys`.
+
+Example:
+    pyinfra INVENTORY deploys/rotate_volume_keys.py --data volumes_rotate=all
 """
 
 from strongbox.roles.volumes.keys import deploy as keys

@@ -1,7 +1,11 @@
-"""The whole cluster, any number of times: pyinfra INVENTORY deploys/site.py
+"""Install the cluster, or apply changed settings or a Kafka upgrade with a rolling restart.
 
-Read from top to bottom, this is the order of work. Every host stays at a barrier until all have
-come that far; a failure anywhere stops everything after it.
+It can be run any number of times. Hosts wait for each other between stages, and a failure on any
+host stops all later stages. See `strongbox help operations`.
+
+Examples:
+    pyinfra INVENTORY deploys/site.py --dry
+    pyinfra INVENTORY deploys/site.py
 """
 
 from pyinfra import host

@@ -1,7 +1,11 @@
-"""Whether whoever runs it can open every volume: pyinfra INVENTORY deploys/try_keys.py
+"""Test that the current operator can unlock and recover every volume.
 
-Tries both keys of each LUKS volume and the backup of its header, as their loss would need it, and
-notes in the records who did and when. Changes nothing on hosts, and stops nothing.
+Tests the machine key, the recovery key and the header backup of each LUKS volume, and notes with
+the key backups who did so and when. It changes nothing on the hosts and stops no service. See
+`strongbox help volume-keys`.
+
+Example:
+    pyinfra INVENTORY deploys/try_keys.py
 """
 
 from strongbox.roles.volumes.keys import deploy as keys

@@ -1,10 +1,12 @@
-"""After a reboot: opens and mounts volumes whose keys custody holds, then starts what is down.
+"""Unlock and mount the volumes after a reboot, then start the stopped services.
 
-pyinfra INVENTORY deploys/unlock.py
+Changes nothing else and formats nothing. Keys are passed on the standard input of the command that
+opens the volume, and are not stored on the host. volumes_without skips a host that is unreachable.
+See `strongbox help volumes`.
 
-Changes nothing else, and formats nothing. Keys travel on the standard input of the command that
-opens the volume; none rests on the host. A machine that does not come back must not keep the others
-closed: --data volumes_without=HOST leaves it out.
+Examples:
+    pyinfra INVENTORY deploys/unlock.py
+    pyinfra INVENTORY deploys/unlock.py --data volumes_without=kafka3
 """
 
 from pyinfra import host

@@ -1,8 +1,11 @@
-"""Proves each claim from the hosts and from the wire: pyinfra INVENTORY deploys/verify.py
+"""Run all checks on the hosts and over the network, and write a compliance report.
 
-Changes nothing but what it leaves for Prometheus, and prints no secret. Exit code 0: everything
-holds; 2: findings; 1: something could not be told. With --json the report goes to standard output.
-See `strongbox help verify`.
+Changes nothing on the hosts except the results that it leaves for Prometheus. The exit code is 0 if
+all checks pass, 2 if there are findings, and 1 if something could not be checked. With `--json`,
+the report goes to standard output. See `strongbox help verify`.
+
+Example:
+    pyinfra INVENTORY deploys/verify.py
 """
 
 from pyinfra import host

@@ -67,6 +67,11 @@ def test_a_new_folder_has_all_that_a_run_needs(installed, project):
     assert "could not be read, so nothing was changed" in output, output
 
 
+def test_the_examples_of_the_manual_are_installed(installed, tmp_path):
+    shown = installed.run(tmp_path, "-m", "strongbox", "help", "examples/sign-by-acme")
+    assert shown.stdout == (PROJECT / "docs/examples/sign-by-acme").read_text()
+
+
 def test_the_version_is_pinned_to_where_it_came_from(project):
     (line,) = (project / "requirements.txt").read_text().splitlines()
     assert re.fullmatch(r"kafka-strongbox @ file:///.*\.whl#sha256=[0-9a-f]{64}", line)

@@ -5,8 +5,8 @@ from pathlib import Path
 import pytest
 from click.testing import CliRunner
 
-from strongbox.cli import main, reference
-from strongbox.declared.cluster import ROLES
+from strongbox.cli import command_reference, main, reference
+from strongbox.declared.cluster import FORMER_KEYS, ROLES
 
 PROJECT = Path(__file__).resolve().parents[2]
 
@@ -21,11 +21,27 @@ def test_the_page_of_refusals_is_the_one_that_the_code_gives():
     assert page == reference.refusals_markdown(), "strongbox refusals --markdown >docs/refusals.md"
 
 
+def test_the_page_of_commands_is_the_one_that_their_help_gives():
+    page = (PROJECT / "docs" / "commands.md").read_text()
+    assert page == command_reference.markdown(main), (
+        "strongbox commands --markdown >docs/commands.md"
+    )
+    for deploy in (PROJECT / "deploys").glob("*.py"):
+        assert f"### deploys/{deploy.name}\n" in page
+
+
+def test_pages_that_the_code_names_exist():
+    for path in (PROJECT / "strongbox").rglob("*.py"):
+        for page in re.findall(r"`strongbox\s+help\s+([a-z][a-z-]*)`", path.read_text()):
+            assert (PROJECT / f"docs/{page}.md").exists(), f"{path}: {page}"
+
+
 def test_every_setting_says_what_it_means():
     for row in reference.rows():
-        assert len(row.meaning) > 10, row.key
+        for item in row.with_nested():
+            assert len(item.meaning) > 10, item.key
     assert {row.key for row in reference.rows()} == {
-        key for role in ROLES for key in role.setting_keys()
+        key for role in ROLES for key in role.setting_keys() if key not in FORMER_KEYS
     }
 
 
@@ -64,7 +80,7 @@ def test_a_user_s_password_is_made_in_a_new_folder_and_stays_out_of_git(tmp_path
 @pytest.mark.parametrize(
     ("asked", "keys"),
     [
-        ("settings kafka_listeners", ["kafka_listeners"]),
+        ("settings kafka_heap", ["kafka_heap"]),
         ("settings VAULT login", ["custody_vault_token_file"]),
         ("claims swapped", ["host.swap"]),
         ("settings xyzzy", []),

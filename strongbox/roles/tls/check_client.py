@@ -1,12 +1,15 @@
-"""Tells why a client of Kafka does not connect, and what to do.
+"""Diagnose why a Kafka client cannot connect, and print the fix.
 
     python3 check.py [--topic TOPIC] [--group GROUP] [PROPERTIES]
 
-Run it where the client runs. It reads the properties that lie beside it, or others that are named,
-for Java or for librdkafka, and does what a client does: it connects to a broker, shows its
-certificate or logs in, asks for the addresses of all brokers, and connects to each. It writes no
-file and no message, changes nothing on the cluster, and prints no secret. Its exit code is 0 when
-all is well, otherwise 1. It needs Python 3.8 or later, and openssl for stores in PKCS#12.
+Run it on the client's machine. It reads the Java or librdkafka properties next to it, or the file
+PROPERTIES, and does what a client does: it connects to a broker, authenticates, asks for the
+addresses of all brokers and connects to each. It writes no file and no record, changes nothing in
+the cluster and prints no secret. The exit code is 0 if all is well, and 1 otherwise. It needs
+Python 3.8 or later, and openssl for PKCS#12 stores.
+
+Example:
+    python3 check.py --topic orders --group billing
 """
 
 from __future__ import annotations
@@ -505,9 +508,9 @@ def main() -> int:
     parser = argparse.ArgumentParser(
         description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter
     )
-    parser.add_argument("--topic", help="that the client reads or writes")
-    parser.add_argument("--group", help="of which it is a member when it reads")
-    parser.add_argument("properties", nargs="?", type=Path, help="those that the client uses")
+    parser.add_argument("--topic", help="a topic that the client reads or writes")
+    parser.add_argument("--group", help="the client's consumer group")
+    parser.add_argument("properties", nargs="?", type=Path, help="the client's properties")
     given = parser.parse_args()
     # Names in files may have characters that a terminal has not.
     cast(TextIOWrapper, sys.stdout).reconfigure(errors="backslashreplace")

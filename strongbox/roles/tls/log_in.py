@@ -1,15 +1,16 @@
-"""Logs you in with your company's account, for clients of Kafka on this machine.
+"""Log in through your OIDC identity provider, for Kafka clients on this machine.
 
     python3 login.py [--code] [--port PORT] [COMMAND ...]
 
-Your browser shows the company's login. Then COMMAND runs, or a shell, in which clients are you:
+Your browser shows the provider's login page. Then COMMAND or a shell runs, in which Kafka clients
+authenticate as you. For example:
 
     kcat -L
     kafka-topics.sh --bootstrap-server HOST:PORT --list \\
       --command-config $KAFKA_LOGIN/client.properties
 
-When it ends you are logged out. Tokens stay in the memory of this process. Clients get them from it
-by a password that is worth nothing afterwards. It needs Python 3.8 or later.
+You are logged out when it ends. Tokens stay in the memory of this process, and clients fetch them
+with a password that is valid only until then. It needs Python 3.8 or later.
 """
 
 from __future__ import annotations
@@ -217,9 +218,11 @@ def main() -> int:
     parser = argparse.ArgumentParser(
         description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter
     )
-    parser.add_argument("--code", action="store_true", help="without a browser on this machine")
     parser.add_argument(
-        "--port", type=int, default=0, help="where the browser comes back to, if not to any"
+        "--code", action="store_true", help="use a device code, not a local browser"
+    )
+    parser.add_argument(
+        "--port", type=int, default=0, help="local port of the redirect URI (default: any)"
     )
     parser.add_argument("command", nargs=argparse.REMAINDER)
     given = parser.parse_args()

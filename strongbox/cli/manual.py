@@ -1,0 +1,183 @@
+"""``strongbox help``: the manual and its example files, offline."""
+
+from __future__ import annotations
+
+import re
+import sys
+from collections.abc import Iterator, Mapping, Sequence
+from dataclasses import dataclass
+from pathlib import Path
+
+import click
+
+from strongbox.cli import search
+from strongbox.cli.command import COULD_NOT_TELL, OneLine
+
+_MANUAL = Path(__file__).parents[1] / "docs"
+#: Page -> other names that readers try. A page or an example of such a name goes first.
+OTHER_NAMES = {
+    "access": "authentication listeners mtls principal-mapping principals sasl scram users",
+    "adopt": "existing-cluster takeover",
+    "audit": "audit-log siem",
+    "aws": "ebs ec2",
+    "benchmarks": "bench performance",
+    "certificates": "ca cas certs pki renewal",
+    "client-setup": "bundles client clients",
+    "commands": "cli deploys",
+    "comparison": "cp-ansible strimzi",
+    "connect": "connectors kafka-connect",
+    "controllers": "kraft",
+    "custody": "key-management kmip kms vault",
+    "cves": "cve vulnerabilities",
+    "encryption": "cipher-suites ciphers security threat-model tls",
+    "external-ca": "corporate-ca",
+    "index": "overview readme",
+    "install": "getting-started installation quickstart",
+    "kafka-plugins": "plugins",
+    "limitations": "limits unsupported",
+    "log-redaction": "logging logs redaction",
+    "messages": "end-to-end-encryption message-encryption",
+    "messages-java": "java",
+    "messages-python": "python",
+    "metrics": "alerts grafana monitoring prometheus",
+    "migration": "migrate zookeeper-to-kraft",
+    "oidc": "oauth oauthbearer sso",
+    "other-site": "disaster-recovery dr failback failover mirror mirroring mirrormaker",
+    "ports": "firewall",
+    "reach-hosts": "bastion ssh",
+    "requirements": "sizing",
+    "restarts": "patching restart rolling-restart rolling-restarts",
+    "revocation": "crl ocsp revoke",
+    "rights": "acl acls authorization quotas topics",
+    "rotation": "ca-rotation",
+    "scaling": "rack-awareness reassignment",
+    "settings": "config configuration",
+    "systems": "operating-systems support-matrix",
+    "troubleshooting": "errors",
+    "upgrade-kafka": "kafka-upgrade rolling-upgrade",
+    "upgrades": "upgrade-strongbox",
+    "verify": "checks claims compliance evidence reports",
+    "volume-keys": "key-rotation recovery-key",
+    "volumes": "disks luks",
+}
+# Of a search: the pages that are quoted, the passages of each, and the characters of a passage.
+_PAGES, _PASSAGES, _WIDTH = 8, 4, 92
+
+
+@dataclass(frozen=True)
+class _Passage:
+    """A heading, paragraph, list item, table row or line of code, on one line."""
+
+    page: str
+    text: str
+    is_heading: bool
+
+
+@click.command("help")
+@click.argument("words", nargs=-1, metavar="[PAGE | WORD...]")
+@click.option("-s", "--search", "searches", is_flag=True,
+              help="Search, even if a page has that name; exit with 0 if something "
+              "is found.")  # fmt: skip
+def show_manual(words: Sequence[str], searches: bool) -> None:
+    """Show or search the manual.
+
+    Without arguments, lists the pages and the example files. A page is also found by its usual
+    subject, such as `acls` or `disaster-recovery`. If there is no such page, the command shows the
+    headings and passages that contain every WORD, ignoring case, and exits with 1.
+
+    \b
+    Examples:
+      strongbox help acls
+      strongbox help --search rolling restart
+      strongbox help examples/sign-by-acme >sign
+    """
+    pages = {path.stem: path for path in sorted(_MANUAL.glob("*.md"))}
+    examples = {f"examples/{path.name}": path for path in sorted(_MANUAL.glob("examples/*"))}
+    name = _name(words, [*pages, *examples])
+    if not words:
+        _list(pages, examples)
+    elif searches:
+        if not (found := _search(pages, words)):
+            raise OneLine(f"no page mentions {' and '.join(words)}: `strongbox help` lists them")
+        click.echo(found)
+    elif name in pages:
+        click.echo_via_pager(_text(pages[name]))
+    elif name in examples:
+        click.echo(_text(examples[name]), nl=False)  # unchanged, so that it can be saved
+    elif name == "examples":
+        click.echo("\n".join(examples))
+    else:
+        missing = f"there is no page {' '.join(words)!r}"
+        if not (found := _search(pages, words)):
+            raise OneLine(f"{missing}: `strongbox help` lists them")
+        OneLine(f"{missing}, but these pages mention it:").show()
+        click.echo(found)
+        sys.exit(COULD_NOT_TELL)
+
+
+def _name(words: Sequence[str], names: Sequence[str]) -> str:
+    """Return the page or example that *words* mean, also as a path or by another name."""
+    name = re.sub(r"[ _]", "-", "-".join(words).lower())
+    name = name.removeprefix("docs/").removesuffix(".md").removesuffix("/")
+    others = (page for page, text in OTHER_NAMES.items() if name in text.split())
+    return next((it for it in (name, f"examples/{name}", *others) if it in names), name)
+
+
+def _text(path: Path) -> str:
+    return path.read_text(encoding="utf-8")
+
+
+def _title(path: Path) -> str:
+    return _text(path).partition("\n")[0].removeprefix("# ")
+
+
+def _list(pages: Mapping[str, Path], examples: Mapping[str, Path]) -> None:
+    width = max(map(len, pages))
+    click.echo("Pages (`strongbox help PAGE` shows one, `strongbox help -s WORD` searches all):")
+    for name, path in pages.items():
+        click.echo(f"  {name:<{width}}  {_title(path)}")
+    click.echo("\nExample files (`strongbox help examples/NAME >FILE` saves one):")
+    for name in examples:
+        click.echo(f"  {name}")
+
+
+def _passages(page: str, text: str) -> Iterator[_Passage]:
+    """Split a page so that a phrase is found even where a line break divides it."""
+    for index, part in enumerate(re.split(r"(?m)^ *```.*$", text)):
+        if index % 2:
+            yield from (_Passage(page, line.strip(), False) for line in part.splitlines())
+            continue
+        part = re.sub(r"!?\[([^]]*)\]\([^)]*\)", r"\1", part)
+        for block in re.split(r"\n\s*\n|\n(?= *(?:[|#]|[-*] |\d+\. ))", part):
+            line = " ".join(block.split())
+            yield _Passage(page, line, line.startswith("#"))
+
+
+def _search(pages: Mapping[str, Path], words: Sequence[str]) -> str:
+    """Return the passages with all *words* by page, those with matching headings first."""
+    passages = [item for name, path in pages.items() for item in _passages(name, _text(path))]
+    found: dict[str, list[_Passage]] = {}
+    for item in search.matching(passages, words, lambda item: item.text):
+        found.setdefault(item.page, []).append(item)
+    ranked = sorted(
+        found, key=lambda page: (-sum(it.is_heading for it in found[page]), -len(found[page]))
+    )
+    lines = []
+    for page in ranked[:_PAGES]:
+        best = sorted(found[page], key=lambda item: not item.is_heading)
+        lines.append(f"{page}: {_title(pages[page])}")
+        lines += [f"    {_excerpt(item.text, words[0])}" for item in best[:_PASSAGES]]
+        if best[_PASSAGES:]:
+            lines.append(f"    and {len(best) - _PASSAGES} more")
+    if ranked[_PAGES:]:
+        lines.append(f"also in: {', '.join(ranked[_PAGES:])}")
+    return "\n".join(lines)
+
+
+def _excerpt(text: str, word: str) -> str:
+    """Return whole words of *text* around the first *word*."""
+    found = search.pattern(word).search(text)
+    at = found.start() if found else text.lower().find(word.lower())
+    start = text.rfind(" ", 0, max(0, min(at - _WIDTH // 3, len(text) - _WIDTH))) + 1
+    end = text.find(" ", start + _WIDTH - _WIDTH // 8)
+    return f"{'… ' * (start > 0)}{text[start:] if end < 0 else f'{text[start:end]} …'}"
