@@ -12,7 +12,7 @@ export MAVEN_OPTS ?= -XX:TieredStopAtLevel=1 -XX:+UseSerialGC
 # With it set, every process would compile all that it imports.
 unexport PYTHONDONTWRITEBYTECODE
 
-.PHONY: help tools python packages fetched for-lab prerequisites lab lab-down check libraries \
+.PHONY: help tools python packages fetched for-lab prerequisites lab lab-down check docs libraries \
   test-libraries test test-hosts test-changed test-file test-long bench lock vagrant vagrant-box \
   vagrant-down vagrant-prerequisites
 
@@ -29,6 +29,7 @@ help:
 	@echo 'make bench     compares a run that changes nothing with an Ansible playbook'
 	@echo 'make vagrant   a cluster on virtual machines with LUKS, through a reboot: docs/vagrant.md'
 	@echo 'make check     lint, types, unit and fake-host tests'
+	@echo 'make docs      builds the manual as a site in site/'
 	@echo 'make libraries builds what applications encrypt messages with: a wheel and jars'
 	@echo 'make test-libraries runs their tests'
 	@echo 'make lock      pins what pyproject.toml asks for, with hashes; UPGRADE=1 takes newer versions'
@@ -81,8 +82,12 @@ lab: for-lab
 lab-down: $(STAMP)
 	@$(BIN)/python -m lab down
 
+# Without its cache, so that no warning is skipped.
+docs: $(STAMP)
+	@echo '--> the manual, in site/'; $(BIN)/zensical build --strict --clean
+
 # What a file's tests share is made once, and the dearest files come first.
-check: $(STAMP)
+check: $(STAMP) docs
 	@python3 lab/prerequisites.py check
 	@echo '--> ruff'; $(BIN)/ruff check . && $(BIN)/ruff format --check .
 	@echo '--> unit and fake-host tests; types and the order of imports are heard only when wrong'

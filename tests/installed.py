@@ -25,7 +25,7 @@ _OFFLINE = (
 _OWN = 'dynamic = ["version"]'
 _NOT_COPIED = (
     ".git", ".venv", ".lab", "tests", "libraries", "__pycache__", "*.egg-info",
-    ".*_cache",  # others may write there meanwhile
+    ".*cache",  # others may write there meanwhile
 )  # fmt: skip
 
 

@@ -1,0 +1,97 @@
+# The manual as a site: `make docs` builds it into site/ with Zensical.
+site_name: kafka-strongbox
+site_description: Install and operate Apache Kafka, encrypted in transit and at rest
+strict: true
+# Pages are files, so they can be read from a disk too. The search needs a web server.
+use_directory_urls: false
+
+theme:
+  # The default fonts would be loaded from Google.
+  font: false
+  features:
+    - content.code.copy
+    - navigation.footer
+    - navigation.sections
+    - search.highlight
+  palette:
+    - media: "(prefers-color-scheme: light)"
+      scheme: default
+    - media: "(prefers-color-scheme: dark)"
+      scheme: slate
+
+extra:
+  generator: false
+
+# Only syntax that also works on GitHub and in a terminal.
+markdown_extensions:
+  - tables
+  - pymdownx.highlight
+  - pymdownx.superfences
+  - toc:
+      permalink: true
+
+nav:
+  - Start:
+      - Overview: index.md
+      - comparison.md
+      - lab.md
+      - requirements.md
+      - systems.md
+      - install.md
+      - reach-hosts.md
+      - limitations.md
+  - Security:
+      - encryption.md
+      - ports.md
+      - kafka-plugins.md
+      - cves.md
+      - hardening.md
+      - log-redaction.md
+  - Certificates:
+      - certificates.md
+      - rotation.md
+      - external-ca.md
+      - revocation.md
+  - Clients:
+      - access.md
+      - oidc.md
+      - rights.md
+      - client-setup.md
+  - Disks:
+      - volumes.md
+      - custody.md
+      - boot-unlock.md
+      - volume-keys.md
+      - aws.md
+  - Operate:
+      - operations.md
+      - restarts.md
+      - upgrade-kafka.md
+      - scaling.md
+      - controllers.md
+      - metrics.md
+      - audit.md
+      - verify.md
+      - connect.md
+      - other-site.md
+  - Migrate:
+      - adopt.md
+      - migration.md
+      - upgrades.md
+  - Message encryption:
+      - messages.md
+      - messages-python.md
+      - messages-java.md
+      - message-format.md
+  - Troubleshooting:
+      - troubleshooting.md
+      - refusals.md
+  - Reference:
+      - settings.md
+      - commands.md
+      - glossary.md
+      - benchmarks.md
+  - Development:
+      - architecture.md
+      - extending.md
+      - vagrant.md
