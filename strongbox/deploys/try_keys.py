@@ -2,7 +2,7 @@
 
 Tests the machine key, the recovery key and the header backup of each LUKS volume, and notes with
 the key backups who did so and when. It changes nothing on the hosts and stops no service. See
-`strongbox help volume-keys`.
+`strongbox help custody`.
 
 Example:
     pyinfra INVENTORY deploys/try_keys.py
