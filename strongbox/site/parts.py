@@ -342,7 +342,7 @@ def java_host(cluster: Cluster, node: Node, own: Folders, *data: str) -> dict[st
 def audit_problems(cluster: Cluster) -> list[str]:
     """Files for the way to the company's SIEM that cannot be used, one line each."""
     found = (
-        problem
+        node.audit.as_written(problem)
         for node in cluster.nodes.values()
         for problem in audit_files.problems(node.audit, node.common.hostname)
     )

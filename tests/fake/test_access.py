@@ -180,6 +180,14 @@ def test_whoever_gets_in_may_do_everything_while_a_cluster_is_taken_over(
     assert [way["listener"] for way in found["ANONYMOUS"]["ways_in"]] == ["PLAINTEXT"]
 
 
+def test_used_acls_are_printed_by_the_name_that_the_folder_has(inventory, pyinfra):
+    """Appended under another name, they would be refused."""
+    inventory.everywhere(fake_responses={"/uses": f"1\n{END}"})
+    assert pyinfra(inventory, "--used", before=LIST).stdout == "access_acls = {\n}\n"
+    inventory.everywhere(access_rights={})
+    assert pyinfra(inventory, "--used", before=LIST).stdout == "access_rights = {\n}\n"
+
+
 def test_nobody_is_said_to_have_no_rights_when_no_broker_tells(inventory, pyinfra):
     result = pyinfra(inventory, before=LIST)
     assert (result.returncode, result.stdout) == (1, "")

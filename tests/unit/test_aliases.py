@@ -1,8 +1,5 @@
 """Former names of settings, values and options keep working beside the current ones."""
 
-from types import SimpleNamespace
-from unittest.mock import MagicMock
-
 import click
 import pytest
 from click.testing import CliRunner
@@ -10,11 +7,9 @@ from click.testing import CliRunner
 from strongbox.cli import main
 from strongbox.cli.command import FormerOption, WithFormerOptions
 from strongbox.declared.cluster import FORMER_KEYS, ROLES, Declared, load
-from strongbox.roles.access.uses import Noted
 from strongbox.roles.common.aliases import names_of, respell
 from strongbox.roles.common.settings import Settings, SettingsError
 from strongbox.roles.evidence.model import setting_of
-from strongbox.running import access
 from strongbox.site import evidence
 from tests.unit.test_kafka_settings import PROVIDER, staff
 
@@ -185,20 +180,6 @@ def test_reports_have_the_name_of_the_folder_and_its_last_day_counts(written, ac
 def test_two_reasons_for_one_setting_are_refused():
     reasons = {name: {"reason": "a"} for name in (ONE_COPY, ONE_REPLICA)}
     assert f"its former name {ONE_COPY} are both" in refusal(evidence_accepted=reasons)
-
-
-@pytest.mark.parametrize(
-    ("settings", "key"), [({}, "access_acls"), ({"access_rights": {}}, "access_rights")]
-)
-def test_used_acls_are_printed_so_that_the_folder_takes_them(settings, key, monkeypatch):
-    hosts = SimpleNamespace(cluster=cluster(**settings), ask_all=lambda *_: {"a": Noted(0, [])})
-    opened = MagicMock()
-    opened.return_value.__enter__.return_value = hosts
-    monkeypatch.setattr(access, "opened", opened)
-    monkeypatch.setattr(access, "noting", lambda _: {})
-    assert (
-        CliRunner().invoke(main, ["access", "-i", "a.py", "--used"]).stdout == f"{key} = {{\n}}\n"
-    )
 
 
 def parsed(line):
