@@ -53,7 +53,8 @@ def _ignored(places: Sequence[Path]) -> list[str]:
     has_some = re.compile(rf"""^[\s{{,"'-]*({keys})["']?\s*[:=]""", re.MULTILINE)
     # Those that begin with a dot are CI's and others'.
     ansibles = ("ansible.cfg", "[!.]*.yml", "[!.]*.yaml", "playbooks/*.yml", "playbooks/*.yaml")
-    has_ansible = any(any(place.glob(name)) for place in places for name in ansibles)
+    found = (path for place in places for name in ansibles for path in place.glob(name))
+    has_ansible = any(path.name != "mkdocs.yml" for path in found)  # a clone has that one
     folders = [
         item
         for place in places
