@@ -36,6 +36,7 @@ CHECK = LIBRARIES | {
     "ssh-keygen": "openssh-client",
     "openssl": "openssl",
     "curl": "curl",
+    "pgrep": "procps",  # and kill
     "cryptsetup": "cryptsetup-bin",
     "java": "default-jdk-headless",
     "keytool": "default-jdk-headless",

@@ -237,6 +237,8 @@ def applications(
     with ExitStack() as running:
         words = inside_with_names(cluster.lab)
         yield Applications(bundles, libs, words, prefix, running)
+    # A later verification of this cluster would rightly report the forged records.
+    cluster.kafka("topics", "--delete", "--topic", f"{prefix}.*")
 
 
 def hears(client: Running, *texts: str, sink: Path | None = None) -> None:
