@@ -51,6 +51,7 @@ PROGRAMS = (
     | {
         "tcpdump": "tcpdump",
         "strace": "strace",
+        "xz": "xz-utils",
         # What the volumes role runs on hosts; its tests run it on loop devices of this machine.
         "mkfs.xfs": "xfsprogs",
         "mkfs.ext4": "e2fsprogs",
