@@ -24,7 +24,7 @@ def pytest_configure() -> None:
 
 
 def pytest_runtest_logreport(report: pytest.TestReport) -> None:
-    if report.failed and "tests/lab" in report.nodeid:
+    if report.failed and report.nodeid.startswith(("tests/lab", "tests/machine")):
         # The others take long, and whoever waits wants to know at once.
         print(f"\n{report.longreprtext[-3000:]}")
 

@@ -715,7 +715,10 @@ _KINDS = st.sampled_from([
     *(kind for kind in applications.ATTRIBUTES if kind not in _NARROW), NameOID.COMMON_NAME,
     x509.ObjectIdentifier("2.5.4.99"),
 ])  # fmt: skip
-_PART = st.lists(st.tuples(_KINDS, _TEXT), min_size=1, max_size=2, unique_by=lambda item: item[0])
+# These are IA5String: a certificate with other than ASCII in them is malformed.
+_ASCII = {NameOID.EMAIL_ADDRESS, NameOID.DOMAIN_COMPONENT}
+_ATTRIBUTE = st.tuples(_KINDS, _TEXT).filter(lambda it: it[0] not in _ASCII or it[1].isascii())
+_PART = st.lists(_ATTRIBUTE, min_size=1, max_size=2, unique_by=lambda item: item[0])
 _PARTS = st.lists(_PART, min_size=1, max_size=3)
 
 
