@@ -834,7 +834,7 @@ def test_no_request_takes_memory_for_what_it_only_claims(
 def test_values_that_are_refused_are_logged_without_their_secrets(
     broker: Running, tmp_path: Path
 ) -> None:
-    """Kafka logs all values of a change that it refuses, here one of log.dirs."""
+    """Kafka 3.9 logs all values of a change that it refuses, here one of log.dirs; 4.4 none."""
     admin = broker.bundle(tmp_path, "admin", "INTERNAL")
     client = AdminClient(read_properties(admin / "librdkafka.properties"))
     examples = [marked(example) for rule in load() for example in rule.hides]
@@ -849,7 +849,7 @@ def test_values_that_are_refused_are_logged_without_their_secrets(
         with pytest.raises(KafkaException, match=r"log\.dirs"):
             result.result(HANGS_S)
     log = broker.log.read_text().removeprefix(before)
-    assert log.count("validation of configProps") == len(examples)
+    assert log.count("validation of configProps") == (0 if broker.node.quorum else len(examples))
     assert [secret for _, secrets in examples for secret in secrets if secret in log] == []
 
 
@@ -1377,16 +1377,21 @@ def test_the_cluster_s_authority_is_replaced_while_all_are_connected(broker: Run
     operator.write_bytes(
         pem_keystore(old[1].issue(leaf.operator(CLUSTER, "admin"), old[0], YEAR, now))
     )
-    half_open = HalfOpen(port, str(operator))
-    with conversation(NAME, port, context(str(operator)), HANGS_S) as send:
-        for (authority, keyring), trusted in ((old, (old, new)), (new, (old, new)), (new, (new,))):
-            send(frames.describe_acls())
+
+    def rotate(source: Any, target: Any, before_each_step: Any = lambda: None) -> None:
+        both = (source, target)
+        for (authority, keyring), trusted in ((source, both), (target, both), (target, (target,))):
+            before_each_step()
             for store in specs:
                 write_trust(store, [item.certificate for item, _ in trusted])
             _everybody_uses_what_is_there(folder)
             for store, spec in specs.items():
                 write_key(store, keyring.issue(spec, authority, YEAR, now))
             _everybody_uses_what_is_there(folder)
+
+    half_open = HalfOpen(port, str(operator))
+    with conversation(NAME, port, context(str(operator)), HANGS_S) as send:
+        rotate(old, new, lambda: send(frames.describe_acls()))
         with pytest.raises(OSError):
             send(frames.describe_acls())
     assert not let_in(broker, port, operator)
@@ -1396,6 +1401,7 @@ def test_the_cluster_s_authority_is_replaced_while_all_are_connected(broker: Run
     topic = {"replaced": {"partitions": 4, "replicas": 2, "min.insync.replicas": 1}}
     assert not access(broker, "change", declared_access(topics=topic))["changes"]
     assert list(folder.glob("*/kafka/data/replaced-*"))
+    rotate(new, old)  # later tests get their bundles from the original CA
 
 
 @contextmanager
