@@ -49,7 +49,7 @@ _CONFIG_REFUSED = (
     (r"(.*\.)?ssl\..*", "TLS is the role's: see kafka_client_auth and kafka_client_tls_protocols"),
     (r"listener\.name\..*", "set kafka_listeners"),
     (r"(.*\.)?sasl\..*|security\..*|principal\.builder\.class|connections\.max\.reauth\.ms",
-     "who is who follows from certificates only"),
+     "strongbox manages authentication: set `auth` in kafka_listeners"),
     (r"authorizer\..*|allow\.everyone\.if\.no\.acl\.found|early\.start.*",
      "nothing may be allowed by default"),
     (r"zookeeper\.(?!session\.timeout\.ms|connection\.timeout\.ms|max\.in\.flight\.requests).*",

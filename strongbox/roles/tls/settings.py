@@ -45,8 +45,8 @@ def _refusing(reasons: Mapping[str, str], choices: type[StrEnum]) -> BeforeValid
 def _leaf_days(value: int) -> int:
     if value > LONGEST_LEAF:
         raise ValueError(
-            f"{value} days is refused: a stolen key stays useful that long, as brokers do not ask "
-            f"whether a certificate was revoked; at most {LONGEST_LEAF}, renewal is automatic"
+            f"{value} days is refused, as Kafka checks no CRLs and a stolen certificate works "
+            f"until it expires: set at most {LONGEST_LEAF}"
         )
     return value
 
