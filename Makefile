@@ -138,12 +138,12 @@ test-hosts: $(STAMP) | $(KAFKA_4)
 # tests/long.toml maps changed files to long tests.
 test-changed: $(STAMP)
 	@$(BIN)/python -m tests.long $(if $(BASE),--base='$(BASE)') $(if $(MINUTES),--minutes=$(MINUTES)) \
-	  $(if $(ROTATE),--rotate) $(if $(LIST),--list)
+	  $(if $(filter 1,$(ROTATE)),--rotate) $(if $(filter 1,$(LIST)),--list)
 
 # SEED makes property tests repeatable.
-NEEDS_LIBRARIES := tests/lab/test_database.py tests/lab/test_messages_clients.py
+NEEDS_LIBRARIES := $(findstring test_database,$(FILE))$(findstring test_messages_clients,$(FILE))
 test-file: export STRONGBOX_THOROUGH := 1
-test-file: prerequisites $(if $(filter $(NEEDS_LIBRARIES),$(FILE)),libraries) | $(KAFKA_4)
+test-file: prerequisites $(if $(NEEDS_LIBRARIES),libraries) | $(KAFKA_4)
 	$(if $(FILE),,$(error name a test file: make test-file FILE=tests/lab/test_kraft.py))
 	$(call on_labs,$(if $(SEED),--hypothesis-seed=$(SEED)) $(FILE),0)
 

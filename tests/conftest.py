@@ -23,6 +23,15 @@ def pytest_configure() -> None:
         signal.signal(signal.SIGINT, signal.default_int_handler)
 
 
+def pytest_sessionfinish(session: pytest.Session, exitstatus: int) -> None:
+    """A long run fails if all its tests were skipped, so that it cannot count as passed."""
+    reporter = session.config.pluginmanager.get_plugin("terminalreporter")
+    if not THOROUGH or exitstatus or not reporter or hasattr(session.config, "workerinput"):
+        return
+    if "skipped" in reporter.stats and "passed" not in reporter.stats:
+        session.exitstatus = pytest.ExitCode.NO_TESTS_COLLECTED
+
+
 def pytest_runtest_logreport(report: pytest.TestReport) -> None:
     if report.failed and report.nodeid.startswith(("tests/lab", "tests/machine")):
         # The others take long, and whoever waits wants to know at once.

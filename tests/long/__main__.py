@@ -5,7 +5,6 @@ from __future__ import annotations
 import math
 import subprocess
 import sys
-from functools import partial
 
 import click
 
@@ -21,7 +20,7 @@ def _make(*arguments: str) -> bool:
     return subprocess.run(command, cwd=PROJECT, check=False).returncode == 0
 
 
-def run_test(test: str, seed: int) -> bool:
+def run_test(test: str) -> bool:
     """Run one entry of the map on hosts of its own, and return whether it passed."""
     click.echo(f"--> {test}")
     if test == "make lab":
@@ -32,7 +31,8 @@ def run_test(test: str, seed: int) -> bool:
             click.echo("this would remove your Vagrant machines: run `make vagrant-down` first")
             return False
         return _make("vagrant")
-    return _make("test-file", f"FILE={test}", f"SEED={seed}")
+    # With a fixed seed, a property that fails was broken by the change and not found by chance.
+    return _make("test-file", f"FILE={test}", "SEED=1")
 
 
 @click.command()
@@ -57,15 +57,19 @@ def main(base: str, minutes: float, rotate: bool, list_only: bool) -> None:
     }
     tests = test_map.select(changed, sources)
     click.echo(f"--> files changed since {base[:8]}: {len(changed)}; long tests: {len(tests)}")
+    if changes.is_shallow(PROJECT):
+        click.echo(
+            "warning: in a shallow clone all files may count as changed: git fetch --unshallow"
+        )
     if rotate and not tests:
         tests = [test_map.next_in_rotation(commits)]
         click.echo("--> taking the next long test in turn")
     for test in tests:
         click.echo(f"{test_map.minutes[test]:6.1f} min  {test}")
+    click.echo(f"{sum(test_map.minutes[test] for test in tests):6.1f} min  in all")
     if list_only or not tests:
         return
-    run = partial(run_test, seed=commits)
-    results = list(budget.run_within(minutes, tests, test_map.minutes, run))
+    results = list(budget.run_within(minutes, tests, test_map.minutes, run_test))
     click.echo("--> long tests")
     for result in results:
         click.echo(f"{result.outcome:<8}{result.minutes:6.1f} min  {result.test}")

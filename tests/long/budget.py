@@ -29,7 +29,8 @@ def run_within(
 ) -> Iterator[Result]:
     """Run each test that is expected to end within the budget; a started test is never cut off.
 
-    The map's minutes are scaled up when this machine has been slower than the map so far.
+    The first test always runs. The map's minutes are scaled up when this machine has been slower
+    than the map so far.
 
     :param budget: in minutes.
     :param run: runs one test and returns whether it passed.
@@ -38,7 +39,7 @@ def run_within(
     for test in tests:
         pace = max(1.0, spent / planned) if planned >= _SAMPLE_MINUTES else 1.0
         expected = minutes[test] * pace
-        if spent + expected > budget:
+        if planned and spent + expected > budget:
             yield Result(test, "not run", expected)
             continue
         started = clock()

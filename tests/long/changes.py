@@ -34,6 +34,10 @@ def count_commits(project: Path) -> int:
     return int(_git(project, "rev-list", "--count", "HEAD"))
 
 
+def is_shallow(project: Path) -> bool:
+    return _git(project, "rev-parse", "--is-shallow-repository") == "true"
+
+
 def find_base(project: Path, requested: str = "") -> str:
     """Return the commit to compare with.
 

@@ -2,10 +2,12 @@
 
 import os
 import subprocess
+import sys
 
 import pytest
 from click.testing import CliRunner
 
+from lab.state import PROJECT
 from tests.long import __main__ as runner
 from tests.long import budget, changes
 
@@ -98,6 +100,10 @@ def test_a_test_starts_only_if_it_fits_at_this_machines_pace(slowdown, ran):
     assert outcomes(25, {"a": 5, "b": 10, "c": 20}, slowdown) == expected
 
 
+def test_the_first_test_runs_even_when_no_time_is_left():
+    assert outcomes(-3, {"a": 5, "b": 10}, 1) == ["passed", "not run"]
+
+
 @pytest.fixture
 def invoke(project, monkeypatch):
     """Runs the command on the small project; returns its result and the tests that it started."""
@@ -106,7 +112,7 @@ def invoke(project, monkeypatch):
     def run(*arguments, failing=()):
         started = []
         monkeypatch.setattr(
-            runner, "run_test", lambda test, seed: started.append(test) or test not in failing
+            runner, "run_test", lambda test: started.append(test) or test not in failing
         )
         return CliRunner().invoke(runner.main, arguments), started
 
@@ -133,6 +139,22 @@ def test_without_a_selection_ci_takes_the_tests_in_turn(project, invoke):
     assert invoke("--rotate")[1] == [QUICK]
     commit(project, "NOTICE", 20)
     assert invoke("--rotate")[1] == [SLOW]
+
+
+def test_a_shallow_clone_is_named_as_the_cause_of_a_full_selection(project, invoke):
+    (project / ".git/shallow").write_text(commit(project, "README.md", 10) + "\n")
+    assert "git fetch --unshallow" in invoke("--list")[0].output
+
+
+@pytest.mark.parametrize(("body", "status"), [("pass", 0), ("pytest.skip()", 5)])
+def test_a_long_run_in_which_everything_is_skipped_fails(tmp_path, body, status):
+    file = tmp_path / "test_it.py"
+    file.write_text(f"import pytest\ndef test_it():\n    {body}\n")
+    result = subprocess.run(
+        [sys.executable, "-m", "pytest", "-p", "tests.conftest", file],
+        cwd=PROJECT, env=os.environ | {"STRONGBOX_THOROUGH": "1"}, capture_output=True, check=False,
+    )  # fmt: skip
+    assert result.returncode == status, result.stdout
 
 
 @pytest.mark.parametrize("base", ["no-such-branch", "--all"])

@@ -76,7 +76,7 @@ ROLES = {
         ("tls_store_type", "JKS", "jks is refused"),
         ("tls_store_type", ["pem"], "should be 'pem' or 'pkcs12'"),
         ("tls_leaf_days", 0, "tls_leaf_days: Input should be greater than or equal to 1"),
-        ("tls_leaf_days", 826, "tls_leaf_days: 826 days is refused: a stolen key"),
+        ("tls_leaf_days", 826, "tls_leaf_days: 826 days is refused, as Kafka checks no CRLs"),
         ("tls_leaf_days", "a year", "tls_leaf_days: must be a whole number"),
         ("tls", {"tls_leaf_days": 400, "tls_authority_days": 399}, "cannot outlive its authority"),
         ("tls_authority_days", 1, "greater than or equal to 2"),
