@@ -27,6 +27,7 @@ from tests.lab.deviations import (
     started_so,
 )
 from tests.lab.test_secrets import assert_none, secrets
+from tests.speed import until
 
 VERIFY = "deploys/verify.py"
 Findings = set[tuple[str, str]]
@@ -202,7 +203,12 @@ def said_long_ago(cluster: Cluster, host: str, claim: str, words: str) -> None:
     answers = [{"host": host, "outcome": "holds", "evidence": [words]}]
     report["claims"] = [{"id": claim, "claim": claim, "answers": answers}]
     text = json.dumps(report)
-    later = folder / f"{datetime.now(UTC):%Y-%m-%dT%H%M%SZ}"
+
+    def now() -> str:
+        return f"{datetime.now(UTC):%Y-%m-%dT%H%M%SZ}"
+
+    until(lambda: now() > newest.name, "a second without a report")
+    later = folder / now()
     later.mkdir()
     (later / "report.json").write_text(text)
     digest = hashlib.sha256(text.encode()).hexdigest()
