@@ -40,7 +40,8 @@ def deploy(folder, generations):
 def test_a_run_that_opens_no_key(inventory, pyinfra, tmp_path, setting, option):
     inventory.everywhere(**setting)
     path, told = deploy(tmp_path, 1)
-    variables = dict.fromkeys(["STRONGBOX_CA_PASSPHRASE", *setting.values()], CANARY)
+    default = "STRONGBOX_CA_PASSPHRASE"
+    variables = dict.fromkeys([default, setting.get("tls_passphrase_env", default)], CANARY)
     result = pyinfra(inventory, path, option, variables=variables | {"OTHER": "kept"}, forked=False)
     assert result.returncode == 0, result.stdout + result.stderr
     assert told.read_text() == "limit (0, 0)\n0 False\nchild False\n"
