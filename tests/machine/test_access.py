@@ -1574,6 +1574,14 @@ def test_who_reads_writes_and_changes_what_is_recorded(
     slot = UserScramCredentialUpsertion("shop", info, password.encode())
     each(operator.alter_user_scram_credentials([slot]))
 
+    def has_the_acls(node: BrokerHost) -> bool:
+        using = context(admin["ssl.certificate.location"])
+        with conversation(NAME, node.settings.internal_port, using, HANGS_S) as send:
+            names = [acl.name for acl in frames.acls(send(frames.describe_acls()))]
+        return (names.count("audited"), names.count("auditors")) == (2, 1)
+
+    # A broker that has not received them yet would refuse the message, and record that.
+    until(lambda: has_the_acls(broker.first) and has_the_acls(broker.node), "ACLs on both brokers")
     producer = Producer(shop)
     until(lambda: "audited" in producer.list_topics(timeout=HANGS_S).topics, "the right")
     producer.produce("audited", message)
