@@ -35,6 +35,8 @@ kafka_jvm_options = _classes.java_options(_lab, "kafka")
 controller_jvm_options = _classes.java_options(_lab, "kafka-controller")
 connect_jvm_options = _classes.java_options(_lab, "kafka-connect")
 evidence_allow_crashes = True
+# Removed with the lab: audit.chain would compare a new lab's logs with the reports of an old one.
+evidence_dir = str(_lab.folder / "evidence")
 metrics_port = 9100
 
 # All hosts start at once and share one machine's CPUs, so timeouts scale with the number of hosts

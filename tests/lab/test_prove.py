@@ -5,7 +5,7 @@ from __future__ import annotations
 import pytest
 
 from tests.examples import THOROUGH
-from tests.lab.conftest import INVENTORY, PROJECT, Cluster
+from tests.lab.conftest import INVENTORY, Cluster
 from tests.lab.test_verify import answers
 
 
@@ -16,7 +16,7 @@ def test_nothing_leaves_a_broker_that_crashes(cluster: Cluster) -> None:
     before = cluster.pids()
     result = cluster.python("-m", "strongbox", "prove", INVENTORY, "--confirm", "lab")
     assert "Traceback" not in result.stderr, result.stderr[-3000:]
-    newest = max((PROJECT / "evidence/lab").iterdir())
+    newest = max((cluster.lab.folder / "evidence/lab").iterdir())
     report = json.loads((newest / "report.json").read_text())
     holds = set(answers(report, "holds"))
     for host in cluster.hosts:

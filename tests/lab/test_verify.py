@@ -34,13 +34,11 @@ Findings = set[tuple[str, str]]
 
 
 def reports(cluster: Cluster) -> Path:
-    """A folder of the lab's own, as all labs' clusters have the same name."""
     return cluster.lab.folder / "evidence/lab"
 
 
 def verifying(cluster: Cluster, *options: str) -> Result:
-    kept = f"evidence_dir={reports(cluster).parent}"
-    return cluster.pyinfra("--data", kept, *options, deploy=VERIFY)
+    return cluster.pyinfra(*options, deploy=VERIFY)
 
 
 def verify(cluster: Cluster, *options: str) -> tuple[dict[str, Any], Result]:
