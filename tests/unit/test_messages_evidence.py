@@ -16,7 +16,14 @@ from .test_messages_bundles import ORDERS, site
 
 __all__ = ["site"]
 
-OTHER = ["topic orders has a message with an undeclared writer or key"]
+OTHER = [
+    "topic orders has a message with an undeclared writer or key: find its producer, or declare "
+    "both in messages_topics"
+]
+CLEAR = (
+    "has an unencrypted message: make its producers encrypt, or set clear_until in messages_topics "
+    "during a migration"
+)
 
 
 @pytest.fixture
@@ -39,9 +46,7 @@ def test_a_mirror_within_a_pattern_is_judged_as_its_origin(site, writer):
     site.declare(**{"orders": ORDERS | {"mirrors": ["shop-orders"]}, "shop-*": shop})
     settings = site.cluster("cluster.py").messages
     assert judged(settings, [("shop-orders", value)]) == []
-    assert judged(settings, [("shop-orders", b"{}")]) == [
-        "topic shop-orders has an unencrypted message"
-    ]
+    assert judged(settings, [("shop-orders", b"{}")]) == [f"topic shop-orders {CLEAR}"]
 
 
 @pytest.mark.parametrize(
@@ -64,7 +69,7 @@ def test_damaged_heads_and_clear_text_are_found(site, writer):
         damaged = value[:at] + b"\xff" + value[at + 1 :]
         assert judged(settings, [("orders", damaged)]) == OTHER
     clear = [("orders", b"{}"), ("orders", b"[]")]
-    assert judged(settings, clear) == ["topic orders has an unencrypted message"]
+    assert judged(settings, clear) == [f"topic orders {CLEAR}"]
     site.declare(orders=ORDERS | {"clear_until": "9999-12-31"})
     assert judged(site.cluster("cluster.py").messages, clear) == []
 

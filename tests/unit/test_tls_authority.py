@@ -137,7 +137,7 @@ def test_a_busy_machine_is_not_a_damaged_key(made, passphrase, monkeypatch, refu
     if refusals < 20:
         Keyring(lambda: passphrase).key(first(made))
         return
-    with pytest.raises(AuthorityError, match="when it is less busy"):
+    with pytest.raises(AuthorityError, match="when this machine is less busy"):
         Keyring(lambda: passphrase).key(first(made))
 
 
@@ -255,7 +255,7 @@ def test_full_disk_leaves_no_half_file(tmp_path, fast, monkeypatch):
         raise OSError(errno.ENOSPC, os.strerror(errno.ENOSPC))
 
     monkeypatch.setattr(os, "fsync", full)
-    with pytest.raises(AuthorityError, match="No space left on device; run the same command"):
+    with pytest.raises(AuthorityError, match=r"No space left on device: .* run the same command"):
         new_authority.create(tmp_path, CLUSTER, Passphrase(canary()), NOW)
     assert names(tmp_path) == set()
 

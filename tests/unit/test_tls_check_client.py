@@ -374,6 +374,6 @@ def test_a_broker_s_address_that_clients_cannot_reach_is_told(cluster, tmp_path)
     assert code == 1
     assert f"ok    localhost:{port}\n" in told
     assert (
-        "FAIL  localhost:1, advertised by the brokers: nothing listens there\n      ask the cluster"
-        in told
+        "FAIL  localhost:1, advertised by the brokers: nothing listens there (connection refused)\n"
+        "      ask the cluster" in told
     )

@@ -388,7 +388,7 @@ def test_only_roots_are_trusted(tmp_path):
     (tmp_path / "external").mkdir()
     trusted = tmp_path / "external" / "trusted.pem"
     for content, reason in (
-        (b"garbage", "holds no certificate: put the roots there"),
+        (b"garbage", "holds no certificate: put the external CA's root certificates there"),
         (pem(ROOT.root, INTERMEDIATE), "CN=Bank issuing,O=Bank AG,C=DE is not a root CA"),
         (pem(GOOD), "is not a root CA"),
     ):

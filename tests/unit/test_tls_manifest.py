@@ -182,9 +182,9 @@ def test_a_retired_generation_is_not_trusted_again(folder):
     for each in (host, new):
         each.refuses("has no signature for cluster-g1.crt")
     manifest.path_of(folder, NAME).write_bytes(before)
-    host.refuses("the host has replaced it with g2")
+    host.refuses("the host has replaced it with the newer CA generation g2")
     (folder / "cluster-g2.crt").rename(folder / "cluster-g2.retired.crt")
-    new.refuses("which no rotation leads to")
+    new.refuses("which no CA rotation produces")
 
 
 def test_a_leaked_retired_key_signs_no_new_generation(folder):
@@ -322,7 +322,9 @@ def test_a_real_generation_proves_no_manifest_that_it_has_not_signed(folder, new
     if not newest:
         planted.append(plant(folder, NAME, 3, Stage.ANNOUNCED))
     forge(folder, NAME, *planted)
-    with pytest.raises(ManifestError, match="do not match" if newest else "no rotation leads to"):
+    with pytest.raises(
+        ManifestError, match="do not match" if newest else "no CA rotation produces"
+    ):
         proven(folder)
 
 

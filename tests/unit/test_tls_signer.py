@@ -143,7 +143,10 @@ def test_a_command_that_is_not_there():
     settings = TlsSettings.load({"tls_external_signer": {"command": "/absent its-token"}})
     with pytest.raises(SignerError) as refused:
         signer.of(settings.external_signer)(b"", {})
-    assert str(refused.value) == "'/absent': No such file or directory"
+    assert str(refused.value) == (
+        "'/absent': No such file or directory: set tls_external_signer.command to an executable "
+        "on this machine"
+    )
 
 
 def test_a_command_that_nobody_here_may_end_holds_nobody_up(monkeypatch):

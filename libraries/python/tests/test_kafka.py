@@ -131,5 +131,6 @@ def test_brokers_that_cannot_be_asked(
     client.write_text("bootstrap.server = 127.0.0.1:9\n")
     assert __main__.main(["keys", "orders", "--client", str(client)]) == 1
     assert capsys.readouterr().err == (
-        'topic orders: No such configuration property: "bootstrap.server"\n'
+        'topic orders: No such configuration property: "bootstrap.server"; '
+        "check the topic's name, the client's properties and its ACLs\n"
     )

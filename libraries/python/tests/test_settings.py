@@ -23,7 +23,7 @@ from strongbox_messages.head import parse, split
         ({"strongbox.writer.eu.orders": "x"}, r": did you mean strongbox.writers.eu.orders\?"),
         ({"strongbox.keys": "age:a"}, r": did you mean strongbox.keys.TOPIC\?"),
         ({"strongbox.keys.": "age:a"}, r"no setting strongbox.keys\."),
-        ({"bootstrap.servers": "x"}, r"no setting bootstrap.servers$"),
+        ({"bootstrap.servers": "x"}, r"no setting bootstrap.servers: remove it$"),
         ({"strongbox.domain": ""}, r"strongbox.domain is empty"),
         ({"strongbox.writer": "our payments"}, r"strongbox.writer: not a valid writer name"),
         ({"strongbox.domain": "a/b"}, r"strongbox.domain: not a valid domain name"),

@@ -170,7 +170,10 @@ def send(
     with identified(question)(found.controller) as ask:
         for step in steps(found, changes, dry):
             if not Path("/proc", holder).exists():
-                sys.exit("the run that started this change has ended")
+                sys.exit(
+                    "the run that started this change has ended: run deploys/access.py again to "
+                    "finish it"
+                )
             time.sleep(delay_s)
             some, delay_s = step.take(ask)
             refused += some
@@ -268,7 +271,10 @@ def main(question: dict[str, Any], step: str, holder: str) -> None:
             change(question, received(sys.stdin.read()), holder)
     except (OSError, FrameError, subprocess.SubprocessError) as error:
         if step == "change":
-            sys.exit(f"topics, ACLs and quotas are not as declared yet: {error}")
+            sys.exit(
+                f"topics, ACLs and quotas are not as declared yet: {error}; run deploys/access.py "
+                "again when the cluster is healthy"
+            )
         print(json.dumps({"problem": str(error)}))
 
 

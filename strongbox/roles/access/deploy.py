@@ -21,7 +21,7 @@ def declare(wanted: Wanted, questions: Mapping[str, str]) -> None:
     if name is None:
         raise refuse(
             "--limit excludes every broker, but topics, ACLs and quotas are managed through one: "
-            "add one"
+            "add one to --limit"
         )
     if host.name == name:
         access(name="Kafka: topics, ACLs and quotas", question=questions[name], wanted=wanted)
@@ -42,7 +42,8 @@ def allow(of: str, wanted: Wanted, questions: Mapping[str, str]) -> None:
         f"missing rights of {of}", lambda: compared(first, questions[first], wanted).changes
     ):
         raise refuse(
-            f"--limit excludes every broker, but one must create the ACLs of {of}: add one"
+            f"--limit excludes every broker, but one must create the ACLs of {of}: add one to "
+            "--limit"
         )
 
 

@@ -134,7 +134,8 @@ def _acls(name: str, question: str) -> set[Acl]:
         return {Acl(*item) for item in in_force(inventory.get_host(name), question)["rights"]}
     except Unanswered as error:
         raise OperationError(
-            f"{name}: no broker listed its ACLs, so revocations could not be checked: {error}"
+            f"{name}: no broker listed its ACLs, so revocations could not be checked: {error}; "
+            "check that the brokers are running (systemctl status kafka), then run again"
         ) from None
 
 

@@ -70,5 +70,8 @@ class OidcApplications(Part):
         except Untold as error:
             raise CouldNotLook(str(error)) from None
         if listed is None:
-            raise CouldNotLook(f"{broker.applications} could not be read")
+            raise CouldNotLook(
+                f"{broker.applications} could not be read: run deploys/site.py, which writes this "
+                "list of OIDC applications"
+            )
         return judge(listed, self._proofs, broker.settings.unproven_applications)

@@ -70,7 +70,8 @@ def compared(name: str, question: str, wanted: Wanted) -> Compared:
         found = ask_program(inventory.get_host(name), command(question, "compare"), wanted.sent())
     except Unanswered as error:
         raise OperationError(
-            f"{name}: no broker listed the topics, ACLs and quotas, so nothing was changed: {error}"
+            f"{name}: no broker listed the topics, ACLs and quotas, so nothing was changed: "
+            f"{error}; check that the brokers are running (systemctl status kafka), then run again"
         ) from None
     return Compared(**found)
 

@@ -85,7 +85,10 @@ def load(folder: Path) -> RevocationList:
     except FileNotFoundError:
         return RevocationList(path)
     except OSError as error:
-        raise RevocationListError(f"{path}: {error.strerror}: make it a readable file") from None
+        raise RevocationListError(
+            f"{path}: {error.strerror}: make it a readable file (it is the list of revoked "
+            "principals)"
+        ) from None
     try:
         text = decode(content, "replace")
     except ValueError:  # binary lines are invalid like any others

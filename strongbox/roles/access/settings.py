@@ -212,14 +212,20 @@ def _quotas(quotas: dict[str, dict[str, float]]) -> dict[str, dict[str, float]]:
                 "the default"
             )
         if "<default>" in name:
-            raise ValueError(f"{name[:80]!r}: write {name[:80].replace('<default>', '*')!r}")
+            raise ValueError(
+                f"{name[:80]!r}: write {name[:80].replace('<default>', '*')!r}, as '*' stands for "
+                "the default quota here"
+            )
         _somebody(dict(words.entity(name)).get("user") or "*")
         known = _OF_ADDRESSES if name.startswith("ip:") else _OF_USERS
         for key, value in values.items():
             if key not in known:
                 raise ValueError(f"{name} cannot have {key[:60]!r}: use {', '.join(known)}")
             if not 0 < value < float("inf"):
-                raise ValueError(f"{name}: {key} must be more than 0")
+                raise ValueError(
+                    f"{name}: {key} must be more than 0: raise it, or remove it to declare no "
+                    "such quota"
+                )
     return quotas
 
 
@@ -270,13 +276,18 @@ class AccessSettings(RoleSettings):
     def _agree(self) -> Self:
         for name in self.delete_topics:
             if not words.TOPIC_NAME.fullmatch(name):
-                raise ValueError(f"access_delete_topics: {name[:80]!r} is not a valid topic name")
+                raise ValueError(
+                    f"access_delete_topics: {name[:80]!r} is not a valid topic name: give full "
+                    "names of letters, digits, '.', '_' and '-'"
+                )
             if name in self.topics or name in INTERNAL:
                 raise ValueError(
                     f"access_delete_topics: {name} is in access_topics: remove it there first"
                     if name in self.topics
-                    else f"access_delete_topics: {name} is an internal topic of Kafka and cannot "
-                    "be deleted"
+                    else (
+                        f"access_delete_topics: {name} is an internal topic of Kafka and cannot "
+                        "be deleted: remove it from the list"
+                    )
                 )
         return self
 
@@ -311,7 +322,8 @@ def problems(
                 "lower min.insync.replicas"
             )
     found += [
-        f"access_acls: {name} cannot log in: no listener's `people` have the domain {domain}"
+        f"access_acls: {name} cannot log in: no listener's `people` have the domain {domain}: add "
+        "the domain there (kafka_listeners), or remove the entry"
         for name in settings.rights
         if "." in (domain := name.partition("@")[2]) and domain not in domains
     ]

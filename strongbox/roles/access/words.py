@@ -41,7 +41,10 @@ def thing(kind: str, name: str) -> Thing:
             "several as a list"
         )
     if "*" in name[:-1]:
-        raise ValueError(f"{name[:80]!r}: '*' is allowed only at the end of a name")
+        raise ValueError(
+            f"{name[:80]!r}: '*' is allowed only at the end of a name, where it makes a prefixed "
+            "ACL, such as orders-*"
+        )
     if name != "*" and name.endswith("*"):
         return kind, name[:-1], "PREFIXED"
     return kind, name, "LITERAL"
@@ -82,7 +85,8 @@ def _address(text: str) -> str:
         found = None
     if found is None or "%" in text:
         raise ValueError(
-            f"from {text[:80]!r}: Kafka compares IP addresses only: write a single one"
+            f"from {text[:80]!r}: Kafka compares IP addresses only: write a single one in each "
+            "ACL, not a host name or network"
         )
     if found.version == 4:
         return str(found)

@@ -75,7 +75,8 @@ def _time(name: str) -> TimeSource:
     found = known(recall(asked, name), f"the time source of {name}")
     if not found.keeper:
         raise CouldNotLook(
-            f"neither chronyd nor systemd-timesyncd synchronizes the clock of {name}"
+            f"neither chronyd nor systemd-timesyncd synchronizes the clock of {name}: enable one "
+            "of them, with the servers in hardening_time_servers"
         )
     return found
 

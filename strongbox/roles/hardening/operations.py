@@ -126,7 +126,7 @@ def _swap_off(path: str) -> StringCommand:
             "'/^MemAvailable:/ { print $2 }' /proc/meminfo); [ \"${used:-0}\" -le \"$free\" ] || "
             'die "swap on $path is in use and memory is short: it was left on; free some memory, '
             'then run again"; [ -z "$used" ] || swapoff -- "$path" || die "swap on $path cannot '
-            'be turned off"',
+            'be turned off: see dmesg, or remove it from /etc/fstab and reboot"',
     )  # fmt: skip
 
 
@@ -230,7 +230,10 @@ def heap_dump(node: HardenedHost, spared: Callable[[], None]) -> Commands:
         try:
             spared()
         except OperationError as error:
-            why = f"no heap dump: it pauses {node.unit}, which is no safer now than a restart"
+            why = (
+                f"no heap dump: it pauses {node.unit}, which is no safer now than a restart; run "
+                "again when this is resolved"
+            )
             raise refuse(f"{why}:\n    {error}") from None
     minutes = node.settings.heap_dump_minutes
     changing(f"write the heap of {node.unit} to {heap.path(node)}, for {minutes} minutes")

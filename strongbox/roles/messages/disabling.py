@@ -50,7 +50,8 @@ class KmsKey:
         state = self._found["KeyState"]
         if state not in {"Enabled", "Disabled"}:
             raise DisablingError(
-                f"{arn} cannot be disabled, as it is in state {state}: only an enabled key can"
+                f"{arn} cannot be disabled, as it is in state {state}: only an enabled key can; "
+                "check it with `aws kms describe-key`"
             )
 
     def ends(self, version: str) -> bool:
@@ -79,7 +80,9 @@ class KmsKey:
 
         remedies = {
             "AccessDeniedException": "use credentials of the key's account that its policy allows",
-            "NotFoundException": "there is no such key",
+            "NotFoundException": (
+                "there is no such key: check the key's name against messages_topics"
+            ),
         }
         try:
             with quiet():
@@ -110,7 +113,10 @@ class VaultKey:
         try:
             authority = certificates(settings.vault_ca_file, "messages_vault_ca_file")
         except CustodyError as error:
-            raise DisablingError(f"{error}: the file is needed on this machine too") from None
+            raise DisablingError(
+                f"{error}: the file is needed on this machine too, to verify Vault's TLS "
+                "certificate"
+            ) from None
         self._client = VaultClient(
             settings.vault_address.rstrip("/"),
             lambda: token(token_file, "name another file with --token-file"),
@@ -120,7 +126,10 @@ class VaultKey:
         self._latest, self._least = int(found["latest_version"]), found["min_decryption_version"]
         self._least_written = found["min_encryption_version"]
         if version > self._latest:
-            raise DisablingError(f"{key_id} has no version {version}: the latest is {self._latest}")
+            raise DisablingError(
+                f"{key_id} has no version {version}: the latest is {self._latest}; give that "
+                "VERSION or an earlier one"
+            )
         self._last = version or self._latest
         self.newest = self._last == self._latest
 
@@ -142,7 +151,13 @@ class VaultKey:
         try:
             return self._client.ask(self._path + what, body)
         except VaultError as refusal:
-            remedies = {403: "the token's policies deny access", 404: "there is no such key"}
+            remedies = {
+                403: (
+                    "the token's policies deny access: use a Vault token that may read, rotate "
+                    "and configure this key (--token-file)"
+                ),
+                404: "there is no such key: check the key's name against messages_topics",
+            }
             reason = remedies.get(refusal.status, f"Vault refused the request ({refusal})")
             raise DisablingError(f"{self._path}{what}: {reason}") from None
         except CustodyError as error:

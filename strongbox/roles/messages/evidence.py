@@ -77,7 +77,11 @@ def judged(settings: MessagesSettings, messages: Samples) -> list[str]:
             continue
         if not value.startswith(_MAGIC):
             if item.clear_until < str(datetime.now(UTC).date()):
-                found[f"topic {topic} has an unencrypted message"] = None
+                line = (
+                    f"topic {topic} has an unencrypted message: make its producers encrypt, "
+                    "or set clear_until in messages_topics during a migration"
+                )
+                found[line] = None
             continue
         heads = {
             _texts(settings.domain, settings.origin(topic), writer, *key.split(":", 1)): key
@@ -87,7 +91,11 @@ def judged(settings: MessagesSettings, messages: Samples) -> list[str]:
         head = next((head for head in heads if value.startswith(head, _TEXTS_AT)), None)
         right = value.startswith(_VERSION, len(_MAGIC)) and value.startswith(b"\0", _FLAGS_AT)
         if not right or head is None:
-            found[f"topic {topic} has a message with an undeclared writer or key"] = None
+            line = (
+                f"topic {topic} has a message with an undeclared writer or key: find its "
+                "producer, or declare both in messages_topics"
+            )
+            found[line] = None
         elif not value.startswith(_key_version(settings, heads[head]), _TEXTS_AT + len(head)):
             line = (
                 f"topic {topic} has a recent message for other recipients than {heads[head]} has "

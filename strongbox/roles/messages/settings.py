@@ -75,7 +75,10 @@ def _url(value: str) -> str:
 
 def _mirror(value: str) -> str:
     if not _TOPIC.fullmatch(value) or value.endswith("*"):
-        raise ValueError(f"{value!r} is not a full topic name, such as source.orders")
+        raise ValueError(
+            f"{value!r} is not a full topic name, such as source.orders: write the mirrored "
+            "topic's name without '*'"
+        )
     return value
 
 
@@ -201,7 +204,10 @@ class MessagesSettings(RoleSettings):
                 full.add(mirror)
             for scheme, _, key_id in (key.partition(":") for key in topic.keys):
                 if missing := self._missing(scheme, key_id, topic):
-                    raise ValueError(f"{missing}, as topic {name} has the key {scheme}:{key_id}")
+                    raise ValueError(
+                        f"{missing}, as topic {name} has the key {scheme}:{key_id}: set it (see "
+                        "`strongbox help messages`)"
+                    )
         writers = {writer for topic in self.topics.values() for writer in topic.writers}
         if unknown := self.join_secret_files.keys() - writers:
             raise ValueError(

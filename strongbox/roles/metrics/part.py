@@ -135,7 +135,9 @@ class Metrics(Part):
     def _impersonates(self) -> list[str]:
         assert self.host is not None
         if found(self.here.certificates).stores[self.host.store].leaf is None:
-            raise CouldNotLook("node_exporter has no readable certificate")
+            raise CouldNotLook(
+                "node_exporter has no readable certificate: run deploys/site.py to issue one"
+            )
         if names := self._host_sans():
             return [
                 f"node_exporter's certificate is valid for {', '.join(names)}: {_DROP_HOST_SANS}"

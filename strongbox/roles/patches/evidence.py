@@ -40,7 +40,10 @@ class Missing:
         if any((today - day).days > self.days for day in found):
             return [f"not installed within {self.days} days: {plan.told(found)}"]
         if problem := self.updates().problem:
-            raise CouldNotLook(f"the list of pending updates may be incomplete: {problem}")
+            raise CouldNotLook(
+                f"the list of pending updates may be incomplete: {problem}; check that the host "
+                "can reach its package repositories"
+            )
         return []
 
     def seen(self) -> str:

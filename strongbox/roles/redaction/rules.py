@@ -123,9 +123,15 @@ def _read(path: Path) -> list[Rule]:
     try:
         content = yaml.safe_load(decode(path.read_bytes()))
     except OSError as error:
-        raise RuleError(f"{path}: {error.strerror}") from None
+        raise RuleError(
+            f"{path}: {error.strerror}: name a readable YAML file of rules (see `strongbox help "
+            "log-redaction`)"
+        ) from None
     except (yaml.YAMLError, ValueError) as error:
-        raise RuleError(f"{path}: {' '.join(str(error).split())}") from None
+        raise RuleError(
+            f"{path}: {' '.join(str(error).split())}: correct the YAML (see `strongbox help "
+            "log-redaction`)"
+        ) from None
     try:
         return TypeAdapter(list[Rule]).validate_python(content)
     except ValidationError as error:
@@ -136,7 +142,7 @@ def _read(path: Path) -> list[Rule]:
 def _described(problem: ErrorDetails, content: Any) -> str:
     """What pydantic says of a part of *content*, with the name of the rule that it is in."""
     if not problem["loc"]:
-        return "must be a list of rules"
+        return "must be a list of rules (see `strongbox help log-redaction`)"
     number, *part = problem["loc"]
     rule = content[number]
     name = repr(rule["name"]) if isinstance(rule, dict) and "name" in rule else f"number {number}"

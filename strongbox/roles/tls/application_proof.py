@@ -40,7 +40,10 @@ def validate(proof: Proof, claim: str) -> None:
     """
     for name, value in proof.items():
         if not re.fullmatch(_CLAIM, name):
-            raise ValueError(f"application_proof: {name[:80]!r} is not the name of a claim")
+            raise ValueError(
+                f"application_proof: {name[:80]!r} is not the name of a claim: use the name of a "
+                "JWT claim, such as sub (see `strongbox help oidc`)"
+            )
         if value is not None and not _VALUE.fullmatch(value):
             raise ValueError(
                 f"application_proof: {value[:80]!r} is not a valid value for {name}: write one "

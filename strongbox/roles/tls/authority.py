@@ -226,7 +226,8 @@ def load(authority_dir: str | Path, cluster: str) -> Authorities:
         if generation in found[name]:
             raise AuthorityError(
                 f"{path} and {found[name][generation].path.name} are the same CA: remove the one "
-                "at the earlier stage (announced, offered, in use, retired)"
+                "at the earlier stage of rotation (in order: .announced.crt, .offered.crt, .crt, "
+                ".retired.crt)"
             )
         found[name][generation] = Authority(
             name, generation, certificate, key_path_of(folder, name, generation), stage
@@ -257,7 +258,9 @@ def certificate_files(folder: Path) -> Iterator[tuple[AuthorityName, int, Stage,
     except FileNotFoundError:
         return
     except OSError as error:
-        raise AuthorityError(f"{folder}: {error.strerror}") from None
+        raise AuthorityError(
+            f"{folder}: {error.strerror}: make this CA directory readable, or correct tls_ca_dir"
+        ) from None
     for path in paths:
         match = _CERTIFICATE.fullmatch(path.name)
         if match:
@@ -278,7 +281,10 @@ def _read_certificate(
         constraints = certificate.extensions.get_extension_for_class(x509.BasicConstraints).value
         certificate.extensions.get_extension_for_class(x509.SubjectKeyIdentifier)
     except OSError as error:
-        raise AuthorityError(f"{path}: {error.strerror}") from None
+        raise AuthorityError(
+            f"{path}: {error.strerror}: make this file of the CA directory readable, or restore "
+            "it from a backup"
+        ) from None
     except (ValueError, TypeError, InvalidSignature, x509.ExtensionNotFound):
         raise AuthorityError(
             f"{path} is damaged or is not a CA certificate: restore it from a backup"
@@ -345,7 +351,8 @@ class Keyring:
         """A new leaf from *authority*, which must be the one that *spec* names."""
         if authority.name is not spec.authority:
             raise LeafError(
-                f"a certificate of {spec.authority} was requested from the CA {authority.name}"
+                f"a certificate of {spec.authority} was requested from the CA {authority.name}: "
+                "this is a bug in strongbox, please report it"
             )
         issuer = authority.valid(now).certificate
         return issue(spec, issuer, self.key(authority), lifetime, now)
@@ -367,7 +374,10 @@ def open_labelled(path: Path, passphrase: Passphrase) -> tuple[PrivateKey, str]:
     except FileNotFoundError:
         raise AuthorityMissing(f"{path} is missing: restore it from a backup") from None
     except OSError as error:
-        raise AuthorityError(f"{path}: {error.strerror}") from None
+        raise AuthorityError(
+            f"{path}: {error.strerror}: make this file of the CA directory readable, or restore "
+            "it from a backup"
+        ) from None
     try:
         if not data.startswith(b"age-encryption.org/"):
             data = trim(decode(data)).encode()
@@ -377,11 +387,14 @@ def open_labelled(path: Path, passphrase: Passphrase) -> tuple[PrivateKey, str]:
     except pyrage.DecryptError as error:
         # age tells them apart only by this text.
         if str(error) == "Decryption failed":
-            raise WrongPassphrase(f"the passphrase does not decrypt {path}") from None
+            raise WrongPassphrase(
+                f"the passphrase does not decrypt {path}: supply the passphrase of this cluster's "
+                "CA keys (see `strongbox help certificates`)"
+            ) from None
         if _TOO_SLOW in str(error):
             raise AuthorityError(
-                f"{path} was encrypted on a machine much faster than this one is now: run this "
-                "again when it is less busy"
+                f"{path} was encrypted on a machine much faster than this one is now, so age "
+                "refuses its scrypt work factor: run this again when this machine is less busy"
             ) from None
         raise AuthorityError(f"{path} is damaged: restore it from a backup") from None
     except ValueError:
@@ -406,4 +419,4 @@ def _decrypt_with(data: bytes, words: str) -> bytes:
             if _TOO_SLOW not in str(error) or not left:
                 raise
         time.sleep(1)
-    raise AssertionError("unreachable")
+    raise AssertionError("no attempt was made to decrypt the CA key: this is a bug in strongbox")

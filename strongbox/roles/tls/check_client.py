@@ -306,11 +306,16 @@ def connect(server: str, using: ssl.SSLContext) -> ssl.SSLSocket:
     try:
         raw = socket.create_connection((name, int(port)), _REACHED_S)
     except (socket.gaierror, UnicodeError):  # the latter for what no name can be
-        raise Problem(f"this machine finds no address for {name}", "add it to the DNS") from None
+        raise Problem(
+            f"this machine finds no address for {name}",
+            "correct the host name, or add it to the DNS",
+        ) from None
     except ValueError:
-        raise Problem("it has no port", _AS_GIVEN) from None
+        raise Problem("it has no port number", _AS_GIVEN) from None
     except ConnectionRefusedError:
-        raise Problem("nothing listens there", f"{_PLACE}, or {_OPERATOR}") from None
+        raise Problem(
+            "nothing listens there (connection refused)", f"{_PLACE}, or {_OPERATOR}"
+        ) from None
     except OSError as error:
         why = error.strerror or f"no answer in {_REACHED_S} s"
         raise Problem(
@@ -510,14 +515,14 @@ def check_topic(
         raise Problem("one of its partitions has no leader", _OPERATOR)
     reads, writes = (found.operations[topic] & bit for bit in (_READ, _WRITE))
     if not (reads if in_group else reads or writes):
-        raise Problem("this client may not read it", allow())
+        raise Problem("this client may not read it (no Read ACL)", allow())
     return "may read and write" if reads and writes else f"may only {'read' if reads else 'write'}"
 
 
 def check_group(talk: Callable[[bytes], bytes], group: str, allow: Callable[[], str]) -> str:
     # As a member that there is none of, so nothing comes of it.
     if HEARTBEAT(talk, group, -1, "")["result"] == _GROUP_DENIED:
-        raise Problem("this client may not join it", allow())
+        raise Problem("this client may not join it (no Read ACL on the group)", allow())
     return "may join it"
 
 
@@ -575,7 +580,10 @@ def main() -> int:
 
     told = visit(servers(settings))
     others = {address for found in told.values() for address in found or ()} - told.keys()
-    why, remedy = ", advertised by the brokers", f"{_OPERATOR}: `advertised` of the listener"
+    why, remedy = (
+        ", advertised by the brokers",
+        f"{_OPERATOR} to check `advertised` of the listener",
+    )
     results += [*told.values(), *visit(sorted(others), why, remedy).values()]
     topic = given.topic or "TOPIC"
     rights = {"consumes": topic, "groups": given.group} if given.group else {"produces": topic}

@@ -201,7 +201,8 @@ class Issuer:
             raise BundleError(
                 f"the record of {identity.principal} in {self.authorities.folder} names "
                 f"{identity.told.out!r} as the folder for its private key, but that entry is not "
-                "signed: confirm the folder, or choose another, with --out"
+                "signed by the CA, so anyone could have changed it: confirm the folder, or choose "
+                "another, with --out"
             )
 
     def hand_over(self, identity: Identity, write: Callable[[], None]) -> None:
@@ -261,7 +262,10 @@ def create(
     check_name(client.name)
     for server in bootstrap:
         if not _BOOTSTRAP.fullmatch(server):
-            raise BundleError(f"{server!r} is not host:port")
+            raise BundleError(
+                f"{server!r} is not host:port: correct this bootstrap server's common_hostname, "
+                "or `advertised` of its listener"
+            )
     target = (parent / client.name).absolute()
     place, authorities = place_of(target, location), issuer.authorities
     spec = client.spec(authorities.cluster)
@@ -299,7 +303,10 @@ def create(
             )
             issuer.hand_over(identity, lambda: _write(target, contents))
     except OSError as error:
-        raise BundleError(f"{error.filename or target}: {error.strerror}") from None
+        raise BundleError(
+            f"{error.filename or target}: {error.strerror}: the client bundle was not finished; "
+            "check permissions and free space, then run again"
+        ) from None
     return Bundle(target, client.principal, certificate, place, in_doubt, client.login)
 
 
@@ -475,9 +482,15 @@ def place_of(folder: Path, location: str) -> str:
     if windows.drive and windows.is_absolute():
         location = windows.as_posix()  # read there too, and nowhere an escape
     elif not location.startswith("/"):
-        raise BundleError(f"location {location!r} is not an absolute path")
+        raise BundleError(
+            f"location {location!r} is not an absolute path: give --location the folder's full "
+            "path on the machine that uses it"
+        )
     if any(ord(character) < 32 for character in location):
-        raise BundleError(f"location {location!r} contains control characters")
+        raise BundleError(
+            f"location {location!r} contains control characters: give --location or --out a path "
+            "without them"
+        )
     return location.rstrip("/") or "/"
 
 
@@ -517,7 +530,13 @@ def _locked(parent: Path) -> Iterator[None]:
         raise BundleError(
             f"{error.filename}: {error.strerror}: choose another folder with --out"
         ) from None
-    with files.locked(parent, BundleError(f"another `strongbox client` is writing to {parent}")):
+    with files.locked(
+        parent,
+        BundleError(
+            f"another `strongbox client` is writing to {parent}: run this again when it has "
+            "finished"
+        ),
+    ):
         yield
 
 

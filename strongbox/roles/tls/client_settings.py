@@ -147,6 +147,8 @@ def of_librdkafka(text: str) -> dict[str, str]:
         if line and not line.startswith("#"):
             name, equals, value = line.partition("=")
             if not equals:
-                raise ValueError(f"has no '=' in line {number}")
+                raise ValueError(
+                    f"has no '=' in line {number}: write name=value, or begin a comment with '#'"
+                )
             found[name.strip()] = value.strip()
     return found

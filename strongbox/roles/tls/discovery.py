@@ -41,7 +41,7 @@ def discover(issuer: str, tokens: str, ca_file: str) -> dict[str, Any]:
         raise problems[0]
     raise Problem(
         f"neither {issuer} nor {tokens} leads to the provider's discovery document",
-        "ask the cluster's operator: `issuer` and `tokens` of the listener's provider",
+        "ask the cluster's operator to check `issuer` and `tokens` of the listener's provider",
     )
 
 

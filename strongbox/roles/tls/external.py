@@ -47,13 +47,19 @@ SERVER_PROFILE = "have the CA revoke it, and sign with a TLS server profile"
 
 def _signs(_: Policy, __: x509.Certificate, usage: x509.KeyUsage | None) -> None:
     if usage and not usage.key_cert_sign:
-        raise ValueError("an issuer's key usages lack keyCertSign")
+        raise ValueError(
+            "an issuer's key usages lack keyCertSign; have it signed by a CA whose certificate "
+            "has that usage"
+        )
 
 
 def _for_servers(_: Policy, __: x509.Certificate, usages: x509.ExtendedKeyUsage | None) -> None:
     allowed = {ExtendedKeyUsageOID.SERVER_AUTH, ExtendedKeyUsageOID.ANY_EXTENDED_KEY_USAGE}
     if usages and not allowed & {*usages}:
-        raise ValueError("an issuer's extended key usages lack serverAuth")
+        raise ValueError(
+            "an issuer's extended key usages lack serverAuth; have it signed by a CA that may "
+            "issue TLS server certificates"
+        )
 
 
 _OF_AUTHORITIES = (
@@ -137,7 +143,8 @@ class External:
             if issuer.not_valid_after_utc < leaf.not_valid_after_utc:
                 raise ExternalError(
                     f"{issuer.subject.rfc4514_string()}, a CA in its chain, expires before it, on "
-                    f"{issuer.not_valid_after_utc:%Y-%m-%d}"
+                    f"{issuer.not_valid_after_utc:%Y-%m-%d}; have it signed for a shorter time, "
+                    "or renew that CA"
                 )
         return found
 
@@ -249,7 +256,9 @@ def roots(authorities: Path, now: datetime.datetime) -> Chain:
     except FileNotFoundError:
         return ()
     except (OSError, StoreError) as error:
-        raise ExternalError(f"{path}: {error}: put the roots there, in PEM") from None
+        raise ExternalError(
+            f"{path}: {error}: put the external CA's root certificates there, in PEM"
+        ) from None
     for item in found:
         # Its own signature protects nothing, so that an old one with SHA-1 does no harm.
         if item.subject != item.issuer or not _is_authority(item):
@@ -313,7 +322,9 @@ def _content(path: Path) -> bytes:
     except FileNotFoundError:
         return b""
     except OSError as error:
-        raise ExternalError(f"{path}: {error.strerror}") from None
+        raise ExternalError(
+            f"{path}: {error.strerror}: make this CSR or certificate file readable, then run again"
+        ) from None
 
 
 def write_answer(external: External, chain: Chain) -> External:

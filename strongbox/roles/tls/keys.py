@@ -51,9 +51,11 @@ def from_pem(data: bytes) -> PrivateKey:
     try:
         key = load_pem_private_key(data, None)
     except TypeError:
-        raise ValueError("the key is encrypted") from None
+        raise ValueError(
+            "the key is encrypted: an unencrypted private key in PEM is required"
+        ) from None
     if not isinstance(key, ec.EllipticCurvePrivateKey | rsa.RSAPrivateKey):
-        raise ValueError("neither an EC nor an RSA key")
+        raise ValueError("the private key is neither an EC nor an RSA key: use one of these types")
     return key
 
 

@@ -227,7 +227,7 @@ def issue(
     if len(spec.common_name) > COMMON_NAME_LIMIT:
         raise LeafError(
             f"{spec.common_name!r} is longer than {COMMON_NAME_LIMIT} characters, the most that a "
-            "certificate's subject can hold"
+            "certificate's subject can hold: choose a shorter host or client name"
         )
     left = issuer.not_valid_after_utc - now
     if left < min(LEAST_LIFETIME, lifetime):

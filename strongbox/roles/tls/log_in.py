@@ -55,7 +55,8 @@ class Login:
         wanted = wanted_in(text)
         if not wanted:
             raise Problem(
-                f"{bundle} is not a bundle for user login", "run `strongbox client --renew` for it"
+                f"{bundle} is not a bundle for user login",
+                "ask the cluster's operator for the bundle of an OIDC listener with `people`",
             )
         self.text, self.wanted = text, wanted
         self.issuer, audience, self.claim, _ = wanted

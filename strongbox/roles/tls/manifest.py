@@ -194,8 +194,8 @@ class Manifest:
             label = keyring.label(item)
         except AuthorityError as error:
             raise type(error)(
-                f"{error}. So {item.path.name} is not trusted: unless a wrong passphrase or a lost "
-                f"file explains this, {_RESTORE}"
+                f"{error}. Until then, {item.path.name} is not trusted: unless a wrong passphrase "
+                f"or a lost file explains this, {_RESTORE}"
             ) from None
         if label not in ("", key_label(self.authorities.cluster, self.name, item.generation)):
             raise ManifestError(f"{item.key_path} is a copy of another CA's key: {_RESTORE}")
@@ -216,7 +216,10 @@ def read(authorities: Authorities, name: AuthorityName, now: datetime.datetime) 
     except FileNotFoundError:
         return Manifest(authorities, name, now, None)
     except OSError as error:
-        raise ManifestError(f"{path}: {error.strerror}") from None
+        raise ManifestError(
+            f"{path}: {error.strerror}: make this CA manifest readable, or restore it from Git or "
+            "a backup"
+        ) from None
     except ValueError:
         raise ManifestError(f"{path} is damaged: {_REMEDY}") from None
     if signed.type != _label(authorities.cluster, name):
@@ -224,7 +227,10 @@ def read(authorities: Authorities, name: AuthorityName, now: datetime.datetime) 
     manifest = Manifest(authorities, name, now, signed)
     for item in manifest.signers:
         if not signed.is_signed_by(item.certificate):
-            raise ManifestError(f"{path} and {item.path.name} do not match: {_REMEDY}")
+            raise ManifestError(
+                f"{path} and {item.path.name} do not match (the manifest is not signed by that "
+                f"CA): {_REMEDY}"
+            )
     return manifest
 
 
@@ -248,18 +254,18 @@ def refuse_reversed_rotation(authorities: Authorities, name: AuthorityName) -> N
         first = holders.setdefault(keys.spki_sha256(item.certificate), item)
         if first is not item:
             raise ManifestError(
-                f"{item.path} has the same key as {first.path.name}, which no rotation leads to: "
-                f"{_RESTORE}"
+                f"{item.path} has the same key as {first.path.name}, which no CA rotation "
+                f"produces: {_RESTORE}"
             )
         if item.stage in (Stage.ANNOUNCED, Stage.OFFERED) and item is not newest:
             raise ManifestError(
-                f"{item.path} is a successor but older than {newest.path.name}, which no rotation "
-                f"leads to: {_RESTORE}"
+                f"{item.path} is marked as the next CA but is older than {newest.path.name}, "
+                f"which no CA rotation produces: {_RESTORE}"
             )
         if item.stage is Stage.RETIRED and item.generation > issuing.generation:
             raise ManifestError(
-                f"{item.path} is newer than the issuing CA {issuing.path.name}, which no rotation "
-                f"leads to: {_RESTORE}"
+                f"{item.path} is newer than the issuing CA {issuing.path.name} but is marked as "
+                f"retired, which no CA rotation produces: {_RESTORE}"
             )
 
 
@@ -321,7 +327,8 @@ def write(
         files.write(path, signed.encode(), 0o644)
     except OSError as error:
         raise ManifestError(
-            f"{path}: {error.strerror}; run the same command again to finish"
+            f"{path}: {error.strerror}: check permissions and free space in the CA directory, "
+            "then run the same command again to finish"
         ) from None
 
 

@@ -68,7 +68,10 @@ def create(
     paths = {name: folder / f"{name}-g1.crt" for name in names if name not in later}
     key_paths = {name: key_path_of(folder, name, 1) for name in paths}
     if all(path.exists() and key_paths[name].exists() for name, path in paths.items()):
-        raise AlreadyThere(f"the CAs already exist in {folder}; they are never overwritten")
+        raise AlreadyThere(
+            f"the CAs already exist in {folder}; they are never overwritten: to replace them, run "
+            "pyinfra INVENTORY deploys/rotate_certs.py --data rotate=ca"
+        )
     require_strong(passphrase)
     # One passphrase for all, so what is there must open with it before anything is added; and no
     # certificate may have lost its key.
@@ -127,7 +130,10 @@ def advance(authority: Authority, stage: Stage) -> Authority:
         authority.path.rename(after.path)
         files.sync_folder(authority.path.parent)
     except OSError as error:
-        raise AuthorityError(f"{authority.path}: {error.strerror}") from None
+        raise AuthorityError(
+            f"{authority.path}: {error.strerror}: the CA rotation cannot rename this file; make "
+            "the CA directory writable, then run again"
+        ) from None
     return after
 
 
@@ -157,11 +163,12 @@ def _make(
     except FileExistsError as error:
         raise AuthorityError(
             f"{error.filename2 or error.filename} appeared meanwhile: another command is creating "
-            "CAs; check its result first"
+            "CAs; check its result first, with `strongbox ca show`"
         ) from None
     except OSError as error:
         raise AuthorityError(
-            f"{error.filename or folder}: {error.strerror}; run the same command again to finish"
+            f"{error.filename or folder}: {error.strerror}: check permissions and free space in "
+            "the CA directory, then run the same command again to finish"
         ) from None
     return made
 

@@ -120,7 +120,10 @@ def _prove_new_trust(
     # The manifest, which is proven below, lists the external roots.
     known = (*authorities.known(), *external.roots(authorities.folder, now()))
     if any(item not in known or item in authorities.retired() for item in gained):
-        raise AuthorityError(f"{authorities.folder} changed during the run: check it and run again")
+        raise AuthorityError(
+            f"{authorities.folder} changed during the run: find out who changed this CA directory "
+            "(git status), then run again"
+        )
     keys = keyring(certificates.settings)
     anchors.prove(certificates, reading.seen.stores, authorities, now(), keys)
 

@@ -57,9 +57,14 @@ def read(source: Source, environment: MutableMapping[str, str] = os.environ) -> 
     except ValueError as error:
         raise SecretError(f"passphrase from {source} {error}") from None
     if not text:
-        raise SecretError(f"passphrase from {source} is empty")
+        raise SecretError(
+            f"passphrase from {source} is empty: it must supply the passphrase of the CA keys"
+        )
     if any(ord(character) < 32 for character in text):
-        raise SecretError(f"passphrase from {source} has more than one line or control characters")
+        raise SecretError(
+            f"passphrase from {source} has more than one line or control characters: it must "
+            "supply only the passphrase of the CA keys, on one line"
+        )
     former = data.decode(errors="replace").removesuffix("\n").removesuffix("\r")
     return Passphrase(text, former)
 

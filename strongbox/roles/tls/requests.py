@@ -63,7 +63,10 @@ def have_signed(
         chain, fault = judged(seen, wanted, outside, at)
         if not chain:
             no_fault = "it is for another key" if outside.answer else "it is empty"
-            raise SignerError(f"the signer's response is not used, as {fault or no_fault}")
+            raise SignerError(
+                f"the signer's response is not used, as {fault or no_fault}: correct the signer "
+                "in tls_external_signer (see `strongbox help external-ca`)"
+            )
         outside = external.write_answer(outside, chain)
         if note := shorter_lifetime(chain[0], wanted):
             host.log(f"{base}: {note}")
@@ -106,7 +109,10 @@ def ask(base: str, spec: LeafSpec, outside: External, make_key: bool) -> Command
     try:
         external.write_request(outside, request)
     except OSError as error:
-        raise refuse(f"{outside.request_path}: {error.strerror}") from None
+        raise refuse(
+            f"{outside.request_path}: {error.strerror}: the CSR was not saved; check permissions "
+            "and free space, then run again"
+        ) from None
 
 
 _GENERATE = {

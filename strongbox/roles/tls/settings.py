@@ -62,13 +62,13 @@ def _renew_fraction(value: float) -> float:
 
 def _not_empty(value: str | None) -> str | None:
     if value is not None and not value.strip():
-        raise ValueError("is empty")
+        raise ValueError("is empty: set a path, or remove the setting")
     return value
 
 
 def _variable(value: str | None) -> str | None:
     if value is not None and not value.replace("_", "a").isalnum():
-        raise ValueError("is not the name of an environment variable")
+        raise ValueError("is not the name of an environment variable: use letters, digits and '_'")
     return value
 
 
@@ -104,13 +104,19 @@ class ExternalSigner(Settings):
     @model_validator(mode="after")
     def _fits(self) -> Self:
         if bool(self.command) == bool(self.vault):
-            raise ValueError("set either 'command' or 'vault'")
+            raise ValueError(
+                "set either 'command' or 'vault', but not both: a program that signs CSRs, or the "
+                "signing path of Vault's PKI engine"
+            )
         if self.vault and not re.fullmatch(r"([\w.-]+/)+sign/[\w.-]+", self.vault, re.ASCII):
             raise ValueError("'vault' must be MOUNT/sign/ROLE, such as pki/sign/kafka")
         if self.vault and not ADDRESS.fullmatch(self.address):
             raise ValueError("'address' must be https://HOST:PORT, without a path")
         if bool(self.role_id) != bool(self.secret_id_file):
-            raise ValueError("set both 'role_id' and 'secret_id_file', or none")
+            raise ValueError(
+                "set both 'role_id' and 'secret_id_file' for Vault's AppRole login, or none to "
+                "use 'token_file'"
+            )
         return self
 
 
@@ -205,7 +211,8 @@ class TlsSettings(RoleSettings):
         if self.leaf_days > self.authority_days:
             raise ValueError(
                 f"tls_leaf_days ({self.leaf_days}) is longer than tls_ca_days "
-                f"({self.authority_days}): a certificate cannot outlive its CA"
+                f"({self.authority_days}): a certificate cannot outlive its CA, so lower the "
+                "first or raise the second"
             )
         return self
 
@@ -245,7 +252,7 @@ def problems(hosts: Mapping[str, TlsSettings], hostnames: Mapping[str, str]) -> 
         )
     found += [
         f"{host}: host name {hostnames[host]!r} is longer than {COMMON_NAME_LIMIT} characters, "
-        "the most that a certificate's subject can hold"
+        "the most that a certificate's subject can hold: set a shorter common_hostname"
         for host in hosts
         if len(hostnames.get(host, "")) > COMMON_NAME_LIMIT
     ]

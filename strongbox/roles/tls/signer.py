@@ -76,16 +76,24 @@ def _by_command(
             try:
                 code = process.wait(timeout_s)
             except subprocess.TimeoutExpired:
-                raise SignerError(f"{said} timed out after {timeout_s} s") from None
+                raise SignerError(
+                    f"{said} timed out after {timeout_s} s: check that command, or raise "
+                    f"{_SETTING}.timeout_s"
+                ) from None
             finally:
                 if process.returncode is None:
                     _end(process)
             if code:
-                raise SignerError(f"{said} failed with exit code {code}: {_last_words(errors)}")
+                raise SignerError(
+                    f"{said} failed with exit code {code}: {_last_words(errors)} (the command in "
+                    f"{_SETTING}: correct the cause, then run again)"
+                )
             return _read(answer)
     except (OSError, ValueError) as error:
         reason = getattr(error, "strerror", None) or "cannot be run"
-        raise SignerError(f"{said}: {reason}") from None
+        raise SignerError(
+            f"{said}: {reason}: set {_SETTING}.command to an executable on this machine"
+        ) from None
 
 
 def _end(process: subprocess.Popen[bytes]) -> None:
@@ -124,7 +132,10 @@ def _by_vault(
     except vault.VaultError as refusal:
         if days and "beyond the expiration of the CA" in refusal.text:
             return _by_vault(server, path, None, request, whose)
-        raise SignerError(f"Vault does not sign at {path}: {_why_refused(refusal)}") from None
+        raise SignerError(
+            f"Vault does not sign at {path}: {_why_refused(refusal)} (see `strongbox help "
+            "external-ca` for the PKI role and policy)"
+        ) from None
     except vault.VaultInternalError as error:
         if not error.text:
             raise SignerAwayError(str(error)) from None

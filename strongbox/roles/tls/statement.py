@@ -56,9 +56,11 @@ def parse(data: bytes) -> Statement:
         label, entries = content["type"], frozenset(content["entries"])
         signatures = tuple(base64.b64decode(item) for item in content["signatures"])
     except (KeyError, TypeError, RecursionError):
-        raise ValueError("not a signed statement") from None
+        raise ValueError(
+            "not a CA manifest: it needs a type, entries and signatures in JSON"
+        ) from None
     if not all(isinstance(item, str) for item in (label, *entries)):
-        raise ValueError("not a signed statement")
+        raise ValueError("not a CA manifest: it needs a type, entries and signatures in JSON")
     return Statement(label, entries, signatures)
 
 

@@ -57,7 +57,7 @@ def judged(
     said = claims.get(claim)
     if claims.get("iss") != issuer:
         what = f"its tokens have the issuer {claims.get('iss')}, but brokers expect {issuer}"
-        raise Problem(what, f"{_ASK_OPERATOR}: `issuer` of the listener's provider")
+        raise Problem(what, f"{_ASK_OPERATOR} to check `issuer` of the listener's provider")
     _check_audience(claims.get("aud") or [], audience)
     _check_times(claims)
     if isinstance(scope := claims.get("scope"), str) and not scope.strip():
@@ -65,7 +65,7 @@ def judged(
         raise Problem(what, f"{_ASK_ADMINISTRATOR} to grant the client any scope")
     if not any(_is_listed(said, value) for value in values):
         what = f"its tokens have {claim} = {said}, but brokers expect {' or '.join(values)}"
-        raise Problem(what, f"{_ASK_OPERATOR}: `applications` and `people` of the listener")
+        raise Problem(what, f"{_ASK_OPERATOR} to check `applications` and `people` of the listener")
     return f"a token of {said}"
 
 
@@ -73,7 +73,7 @@ def _check_audience(found: object, audience: str) -> None:
     if audience == NO_AUDIENCE:
         if found:
             what = f"its tokens are for {found}, but brokers expect tokens without an audience"
-            raise Problem(what, f"{_ASK_OPERATOR}: `audience` of the listener's provider")
+            raise Problem(what, f"{_ASK_OPERATOR} to check `audience` of the listener's provider")
     elif audience not in (found if isinstance(found, list) else [found]):
         what = f"its tokens are for {found or 'nobody'}, but brokers expect the audience {audience}"
         raise Problem(what, f"have the provider name {audience} in `aud`, or set the scope for it")
@@ -107,8 +107,9 @@ def check_rules(claims: Mapping[str, Any], properties: str) -> None:
         if claims.get(name) != wanted:
             has = f"{name} = {claims[name]}" if name in claims else f"no {name}"
             raise Problem(
-                f"its tokens have {has}, but brokers expect {wanted or 'none'} in an application's",
-                f"{_ASK_OPERATOR}: `application_proof` of the listener's provider",
+                f"its tokens have {has}, but brokers expect {wanted or 'none'} in an "
+                "application's token",
+                f"{_ASK_OPERATOR} to check `application_proof` of the listener's provider",
             )
 
 

@@ -82,7 +82,10 @@ def ask_provider(
         what = f"it cannot be reached: {getattr(why, 'strerror', None) or why}"
         raise Problem(what, "allow the connection in the firewalls") from None
     except (ValueError, HTTPException):
-        raise Problem("it does not answer like an OIDC provider", "check its URL") from None
+        raise Problem(
+            "it does not answer like an OIDC provider",
+            "check the provider's URL (sasl.oauthbearer.token.endpoint.url in the properties)",
+        ) from None
 
 
 def _json_object(data: str | bytes) -> dict[str, Any]:

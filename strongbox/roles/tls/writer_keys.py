@@ -40,7 +40,10 @@ def load(folder: Path, writer: str) -> list[ec.EllipticCurvePublicKey]:
         found = []
     keys = [key for key in found if isinstance(key, ec.EllipticCurvePublicKey)]
     if not keys or len(keys) < len(found) or _PEM.sub(b"", data).strip():
-        raise SigningKeyError(f"{path} is damaged: restore it from a backup")
+        raise SigningKeyError(
+            f"{path} is damaged: restore it from a backup (it holds the public signing keys of "
+            f"the producer {writer})"
+        )
     return keys
 
 

@@ -40,7 +40,10 @@ def main(arguments: Sequence[str] | None = None) -> int:
         print(error, file=sys.stderr)
         return 1
     except OSError as error:
-        print(f"{error.filename}: {error.strerror}", file=sys.stderr)
+        print(
+            f"{error.filename}: {error.strerror}: name a new file in a writable folder",
+            file=sys.stderr,
+        )
         return 1
     except ModuleNotFoundError as error:
         print(f"this command needs {error.name}: pip install {error.name}", file=sys.stderr)

@@ -49,7 +49,8 @@ class Head:
             if not form.fullmatch(text):
                 raise ValueError(
                     f"{name} is too long for the record format, or has characters that it does "
-                    "not allow"
+                    "not allow: correct it in the writer's strongbox.* settings or the topic's "
+                    "name"
                 )
             body += bytes([len(text)]) + text
         if not 1 <= len(self.wrapped) <= _LONGEST_WRAPPED:

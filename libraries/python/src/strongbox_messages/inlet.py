@@ -128,7 +128,8 @@ class Inlet:
                 )
             if self._closing.wait(delay * uniform(0.5, 1)):
                 raise Stopped(
-                    f"topic {self._topic}: the reader was closed while waiting for the key service"
+                    f"topic {self._topic}: the reader was closed while waiting for the key "
+                    "service, so the record was not decrypted: consume it again after the restart"
                 )
             delay = min(2 * delay, _LONGEST_WAIT)
 
@@ -202,7 +203,11 @@ class Inlet:
                 "forged",
             )
         if head.salt in self._skipped:
-            raise Refused("skipped", f"session {head.salt.hex()} is in strongbox.skip.sessions")
+            raise Refused(
+                "skipped",
+                f"session {head.salt.hex()} is in strongbox.skip.sessions: remove it there to "
+                "read this record",
+            )
 
     def _ask(self, parsed: Parsed) -> _Decrypt:
         """
@@ -225,20 +230,23 @@ class Inlet:
         if len(data_key) != sessions.DATA_KEY:
             raise Refused(
                 "unwrap",
-                "the record's data key is not a 256-bit key, so the record cannot be decrypted",
+                "the record's data key is not a 256-bit key, so the record cannot be decrypted: "
+                "it is damaged or forged; find out who produced it",
             )
         cipher = sessions.cipher(parsed, data_key)
         if cipher is None:
             raise Refused(
                 "commitment",
                 "the record's data key does not match its key commitment: the record is damaged "
-                "or forged",
+                "or forged; find out who produced it",
             )
         return cipher.decrypt
 
 
 def _nothing(nonce: bytes, data: bytes, associated: None) -> bytes:
-    raise AssertionError("no session is open")
+    raise AssertionError(
+        "no session is open: this is a bug in kafka-strongbox-messages, please report it"
+    )
 
 
 def _remember(cache: dict[bytes, _Value], limit: int, head: bytes, value: _Value) -> None:

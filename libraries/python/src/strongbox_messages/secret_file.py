@@ -22,7 +22,10 @@ def read(path: Path, what: str) -> str:
             mode = os.fstat(file.fileno()).st_mode
             data = file.read(_LONGEST + 1)
     except OSError as error:
-        raise SettingsError(f"{what} {path}: {error.strerror}") from None
+        raise SettingsError(
+            f"{what} {path}: {error.strerror}: make the file readable for this process, or "
+            "correct its path in the settings"
+        ) from None
     if _HAS_MODES and mode & 0o007:
         raise SettingsError(f"{what} {path} is world-readable: run chmod o= {path}")
     if len(data) > _LONGEST:

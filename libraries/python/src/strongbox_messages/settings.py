@@ -131,7 +131,7 @@ class Settings:
             name = values.closest(topic)
             if name and not values[name] and kind in ("keys", family):
                 return f"topic {topic} is excluded by strongbox.{kind}.{name} = {_NONE}"
-        return f"strongbox.{family}.{topic} is missing"
+        return f"strongbox.{family}.{topic} is missing (set it, or check the topic's name)"
 
     def _unless_replaced(self, values: ByTopic[_Value], topic: str) -> _Value | None:
         """A pattern's value does not reach a topic that replaces the pattern's keys or writers."""
@@ -153,7 +153,7 @@ def load(path: str | Path) -> dict[str, str]:
     try:
         lines = decode(path.read_bytes()).split("\n")
     except OSError as error:
-        raise SettingsError(f"{path}: {error.strerror}") from None
+        raise SettingsError(f"{path}: {error.strerror}: name a readable properties file") from None
     except ValueError as error:
         raise SettingsError(f"{path} {error}") from None
     found: dict[str, str] = {}
@@ -181,7 +181,7 @@ def parse(properties: Mapping[str, str]) -> Settings:
     for name, value in properties.items():
         if name not in _PLAIN and not any(_named(name, family) for family in _FAMILIES):
             near = difflib.get_close_matches(name, [*_PLAIN, *_in_families(name)], 1)
-            hint = f": did you mean {near[0]}?" if near else ""
+            hint = f": did you mean {near[0]}?" if near else ": remove it"
             raise SettingsError(f"there is no setting {name}{hint}")
         if not isinstance(value, str) or not value:
             raise SettingsError(f"{name} is empty: leave it out, or give it a value")
@@ -317,7 +317,10 @@ def _name(setting: str, kind: str, value: str) -> str:
 
 def _declared(setting: str, topic: str, keys: ByTopic[Sequence[Key]]) -> None:
     if not keys.of(topic):
-        raise SettingsError(f"{setting}: strongbox.keys.{topic} is missing")
+        raise SettingsError(
+            f"{setting}: strongbox.keys.{topic} is missing: set the topic's keys, or remove this "
+            "setting"
+        )
 
 
 def _key(setting: str, item: str) -> Key:

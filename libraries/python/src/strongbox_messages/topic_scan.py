@@ -48,7 +48,10 @@ def scan(topic: str, client: Mapping[str, str]) -> Scan:
     except KafkaException as error:
         if consumer:
             consumer.poll(0)  # delivers what there was to hear
-        raise SettingsError(f"topic {topic}: {error.args[0].str()}{heard[0]}") from None
+        raise SettingsError(
+            f"topic {topic}: {error.args[0].str()}{heard[0]}; check the topic's name, the "
+            "client's properties and its ACLs"
+        ) from None
     finally:
         if consumer:
             consumer.close()

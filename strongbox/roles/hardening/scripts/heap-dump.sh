@@ -39,12 +39,13 @@ chmod 644 $remover.service $remover.timer
 systemctl daemon-reload
 systemctl enable --now --quiet strongbox-heap-dump.timer
 
-[ -z "$debugger" ] || (eval "$install") >/dev/null || die "a debugger cannot be installed"
+[ -z "$debugger" ] || (eval "$install") >/dev/null ||
+    die "a debugger cannot be installed: install gdb, then run again"
 mkdir "$folder"
 pid=$(systemctl show -P MainPID "$unit")
 # The service stands still only while its memory is copied; the heap is looked for in the copy.
 gcore -o "$folder/core" "$pid" >/dev/null 2>&1 && [ -s "$folder/core.$pid" ] ||
-    { rm -rf "$folder"; die "the memory of $unit cannot be read"; }
+    { rm -rf "$folder"; die "the memory of $unit cannot be read: check that it is running, and the free space in $root"; }
 nice "$java" -m jdk.hotspot.agent/sun.jvm.hotspot.SALauncher jmap --binaryheap \
     --dumpfile "$file.new" --exe "$(readlink -f "/proc/$pid/exe")" --core "$folder/core.$pid" \
     >"$folder/log" 2>&1 && [ -s "$file.new" ] ||

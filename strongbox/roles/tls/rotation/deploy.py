@@ -69,7 +69,8 @@ def _outlook(fleet: Fleet) -> Outlook:
             missing = f"no {missing} yet"
         if missing:
             raise CertificateError(
-                f"{name}: has {missing}: run deploys/site.py first. Nothing was changed on any host"
+                f"{name}: has {missing}: run deploys/site.py first, which creates the keystores. "
+                "Nothing was changed on any host"
             )
     _refuse_cut_off(fleet)
     decisions: dict[Place, Decision] = {}
@@ -127,8 +128,8 @@ def _refuse_cut_off(fleet: Fleet) -> None:
         if any(port.leaf for port in served(item, asker=host.name).values()):
             raise CertificateError(
                 f"{name}: is skipped (rotate_without), but its service is running and might be "
-                "cut off: stop the service, or make the host reachable over SSH. Nothing was "
-                "changed on any host"
+                "cut off when the other hosts change CAs: stop the service, or make the host "
+                "reachable over SSH. Nothing was changed on any host"
             )
 
 
@@ -148,8 +149,8 @@ def _to_replace(fleet: Fleet, authorities: Authorities) -> Sequence[AuthorityNam
         successor, newest = authorities.successor(name), authorities.generations[name][-1]
         if successor and successor.certificate not in authorities.trusted(name, now()):
             raise CertificateError(
-                f"{successor.path} has expired and cannot replace anything: remove it and its key, "
-                "then run again. Nothing was changed on any host"
+                f"{successor.path} has expired and cannot replace anything as the next CA: remove "
+                "it and its key, then run again. Nothing was changed on any host"
             )
         if authorities.replacing(name):
             why = "this run continues the rotation to it; run again afterwards"

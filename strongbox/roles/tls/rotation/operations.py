@@ -84,9 +84,9 @@ def advance_authorities(
     # One that does not answer may go on at any moment, with what its process has read.
     if other := [name for name in hosts if advances and not service(name).uses_stores]:
         raise OperationError(
-            f"{', '.join(other)}: the service there may not have loaded the stores on disk, so no "
-            "CA is replaced: restart it when the cluster stays available without it, then run "
-            "again"
+            f"{', '.join(other)}: the service there may not have loaded the keystores and "
+            "truststores on disk, so no CA is replaced: restart it when the cluster stays "
+            "available without it, then run again"
         )
     for name, item in found.items():
         for number, stage in item.changes():

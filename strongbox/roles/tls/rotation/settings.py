@@ -35,7 +35,7 @@ def _choice(kind: type[StrEnum], value: object) -> object:
 def _authorities(value: object) -> object:
     names = value.split(",") if isinstance(value, str) else value
     if not isinstance(names, (list, tuple)):
-        raise ValueError("must be CA names, separated by commas")
+        raise ValueError("must be CA names, separated by commas, such as cluster,clients")
     return tuple(_choice(AuthorityName, name) for name in names if name)
 
 

@@ -49,7 +49,10 @@ class Age:
                     f"{what}: no identity matches the recipients of the data key: add the "
                     "identity of one of them to strongbox.age.identity.file and restart"
                 ) from None
-        raise Closed(f"{what}: the wrapped data key is damaged")
+        raise Closed(
+            f"{what}: the wrapped data key is damaged, so the record cannot be decrypted: have "
+            "its producer send it again"
+        )
 
 
 def version(recipients: Sequence[str]) -> str:

@@ -59,5 +59,5 @@ def _decode(text: bytes) -> bytes:
     """
     data = base64.b64decode(text + b"=" * (-len(text) % 4))
     if base64.b64encode(data).rstrip(b"=") != text:
-        raise ValueError("not canonical base64")
+        raise ValueError("the record's age header is damaged: it is not canonical base64")
     return data

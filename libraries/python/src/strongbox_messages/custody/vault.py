@@ -192,7 +192,10 @@ def _trusting(ca_file: Path | None) -> ssl.SSLContext:
     except (OSError, ValueError) as error:
         why = getattr(error, "strerror", None) or error
         why = "contains no PEM certificates" if isinstance(error, ssl.SSLError) else why
-        raise SettingsError(f"strongbox.vault.ca.file = {ca_file}: {why}") from None
+        raise SettingsError(
+            f"strongbox.vault.ca.file = {ca_file}: {why}: name a readable PEM file with the CA of "
+            "Vault's TLS certificate"
+        ) from None
     # From Python 3.13 on it would refuse authorities that every other client of Vault takes.
     tls.verify_flags &= ~ssl.VERIFY_X509_STRICT
     return tls
