@@ -238,6 +238,7 @@ def test_an_open_luks_volume_is_not_touched():
     assert str(told(next_step, replace(now, host=replace(now.host, running=False)))) == (
         f"{PLACE}: the device at its mount point is not an EBS volume (it may be an open LUKS "
         "volume): only a file system directly on an EBS volume can be re-encrypted"
+        " (for LUKS, see `strongbox help volume-keys`)"
     )
 
 

@@ -273,7 +273,8 @@ def test_what_was_changed_at_run_time_is_found(monkeypatch, name, value, is_wron
     properties["listener.name.users.scram-sha-512.sasl.jaas.config"] = "x"
     declared = MagicMock(broker=MagicMock(properties=properties))
     judged = broker_checks.settings.judge(declared, {})
-    assert judged.wrong == [f"{name} was changed at run time"] * is_wrong
+    fix = "remove the override with kafka-configs --delete-config"
+    assert judged.wrong == [f"{name} was changed at run time: {fix}"] * is_wrong
 
 
 def test_workers_have_faults_of_their_own():

@@ -88,6 +88,7 @@ def test_a_host_that_is_lost_ends_neither_a_proof_nor_a_verification(monkeypatch
     broker = Crashing(gate=lambda: None, ready="true", timeout_s=1, forbidden=())
     assert proof._crashed("kafka1", broker) == (
         "a test could not be run: the host is no longer reachable: SSH session not active"
+        "; correct that on kafka1, then run again"
     )
     deploy._tell(declared(metrics="/x"), [], NOW)
 

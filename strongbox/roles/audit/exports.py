@@ -54,7 +54,10 @@ def read_exports(paths: Iterable[Path]) -> Iterator[Event | None]:
                 yield event
         except (OSError, EOFError, ValueError, RecursionError, csv.Error, zlib.error) as error:
             reason = getattr(error, "strerror", None) or error
-            raise ExportError(f"{path}: cannot be read: {reason}") from None
+            raise ExportError(
+                f"{path}: cannot be read: {reason}; give a readable export of audit events, as "
+                "JSON or CSV (strongbox help audit)"
+            ) from None
         if not has_event:
             raise ExportError(
                 f"{path}: no audit events found: export them as JSON or CSV with their original "

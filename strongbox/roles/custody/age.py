@@ -132,7 +132,8 @@ class AgeCustody(Custody):
             recipients = [x25519.Recipient.from_str(item) for item in self._recipients]
         except pyrage.RecipientError:
             raise CustodyError(
-                "custody_recipients contains a recipient with a wrong checksum: copy it again"
+                "custody_recipients contains a recipient with a wrong checksum: copy it again from "
+                "the `# public key:` line of its identity file"
             ) from None
         sealed = pyrage.encrypt(json.dumps(content).encode(), recipients)
         return WrappedKey(SCHEME, self.key_id, base64.b64encode(sealed).decode())
@@ -208,11 +209,11 @@ def _opened(content: bytes, context: KeyContext) -> bytes:
     except (ValueError, TypeError, KeyError):
         raise CustodyError(
             f"the wrapped {context} was not created by strongbox: restore the key backup or the "
-            "LUKS header"
+            "LUKS header (strongbox help volume-keys)"
         ) from None
     if found != context:
         raise CustodyError(
             f"expected the {context}, but the wrapped key is the {found}: restore the key backup "
-            "or the LUKS header"
+            "or the LUKS header (strongbox help volume-keys)"
         )
     return checks.key(key, context)

@@ -23,7 +23,10 @@ def text(path: str, what: str) -> str:
     try:
         return trim(decode(Path(path).expanduser().read_bytes(), "replace"))
     except OSError as error:
-        raise CustodyError(f"{what} {path}: {error.strerror}") from None
+        raise CustodyError(
+            f"{what} {path}: {error.strerror}: the host's credential for the key service cannot be "
+            "read; check the file in volumes_unlock_identity, and run deploys/site.py"
+        ) from None
     except ValueError as error:
         raise CustodyError(f"{what} {path} {error}") from None
 
@@ -38,7 +41,10 @@ def trusting(ca: str, setting: str) -> ssl.SSLContext:
     try:
         context = ssl.create_default_context(cadata=ca or None)
     except ssl.SSLError:
-        raise CustodyError(f"{setting} contains no PEM certificates") from None
+        raise CustodyError(
+            f"{setting} contains no PEM certificates: set it to a file with the key service's CA "
+            "certificates"
+        ) from None
     context.minimum_version = ssl.TLSVersion.TLSv1_2
     context.verify_flags |= ssl.VerifyFlags(0x80000)  # PARTIAL_CHAIN, unnamed before Python 3.10
     context.verify_flags &= ~ssl.VERIFY_X509_STRICT
@@ -52,7 +58,9 @@ def key(value: bytes, context: KeyContext) -> bytes:
     """
     if not SHORTEST_KEY <= len(value) <= LONGEST_KEY:
         raise CustodyError(
-            f"the {context} has {len(value)} bytes; a key must have {SHORTEST_KEY} to {LONGEST_KEY}"
+            f"the {context} has {len(value)} bytes; a key must have {SHORTEST_KEY} to "
+            f"{LONGEST_KEY}: strongbox creates no such key, so restore the key backup or the LUKS "
+            "header (strongbox help volume-keys)"
         )
     return value
 
@@ -72,7 +80,8 @@ def ciphertext(wrapped: WrappedKey, context: KeyContext) -> bytes:
 
 def damaged(context: KeyContext) -> CustodyError:
     return CustodyError(
-        f"the wrapped {context} is damaged: restore the key backup or the LUKS header"
+        f"the wrapped {context} is damaged: restore the key backup or the LUKS header (strongbox "
+        "help volume-keys)"
     )
 
 

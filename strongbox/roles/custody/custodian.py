@@ -69,14 +69,19 @@ def certificates(file: str, setting: str) -> str:
     try:
         found = read_certificates(Path(file).expanduser().read_bytes())
     except OSError as error:
-        raise CustodyError(f"{setting} {file}: {error.strerror}") from None
+        raise CustodyError(
+            f"{setting} {file}: {error.strerror}: set it to a readable file with the key service's "
+            "CA certificates"
+        ) from None
     except NoCertificateError:
         raise CustodyError(
             f"{setting} {file}: contains no PEM certificates: set it to the key service's CA "
             "certificates"
         ) from None
     except CertificateFileError as error:
-        raise CustodyError(f"{setting} {file} {error}") from None
+        raise CustodyError(
+            f"{setting} {file} {error}; the file must contain the key service's CA certificates"
+        ) from None
     return "\n".join(item.public_bytes(Encoding.PEM).decode().strip() for item in found)
 
 

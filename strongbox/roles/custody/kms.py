@@ -91,7 +91,7 @@ def refusal(
         ),
         "InvalidCiphertextException": (
             f"the ciphertext does not belong to the {context}, or is damaged: restore the key "
-            "backup or the LUKS header"
+            "backup or the LUKS header (strongbox help volume-keys)"
         ),
         "IncorrectKeyException": (
             "it was wrapped under another KMS key: set custody_kms_key to that key"
@@ -100,7 +100,8 @@ def refusal(
         "with usage ENCRYPT_DECRYPT",
     }
     remedies["AccessDenied"] = remedies["AccessDeniedException"]
-    return CustodyError(f"{what}: {remedies.get(code, f'KMS refuses the request ({code})')}")
+    other = f"KMS refuses the request ({code}): look for the request in CloudTrail"
+    return CustodyError(f"{what}: {remedies.get(code, other)}")
 
 
 class Kms(Custody):

@@ -25,7 +25,10 @@ from strongbox.roles.custody.protocol import CustodyAway, CustodyError, KeyConte
 _IMDS = "http://169.254.169.254"
 _ROLES = "/latest/meta-data/iam/security-credentials/"
 _ROLE = re.compile(r"[A-Za-z0-9+=,.@_-]{1,128}")
-_NO_ROLE = "this instance has no IAM role: attach an instance profile"
+_NO_ROLE = (
+    "this instance has no IAM role: attach an instance profile that may decrypt with "
+    "custody_kms_key (strongbox help boot-unlock)"
+)
 
 
 @dataclass(frozen=True)
@@ -47,7 +50,9 @@ def instance_role(endpoint: str) -> Credentials:
         text = answer.decode("latin-1")
         if status != 200 or not text.isascii() or (method == "PUT" and not text.isprintable()):
             raise CustodyAway(
-                f"the instance metadata service answers HTTP {status} to {method} {path}"
+                f"the instance metadata service answers HTTP {status} to {method} {path}: check "
+                "that IMDSv2 is enabled for this EC2 instance, and volumes_unlock_imds (strongbox "
+                "help boot-unlock)"
             )
         return text
 

@@ -87,14 +87,14 @@ class WrappedKey:
         values = [data.get(field) for field in ("scheme", "key_id", "ciphertext")]
         if not all(isinstance(value, str) and value for value in values):
             raise CustodyError(
-                "the wrapped key is damaged (scheme, key_id or ciphertext is missing): restore "
-                "the key backup or the LUKS header"
+                "the wrapped key is damaged (scheme, key_id or ciphertext is missing): restore the "
+                "key backup or the LUKS header (strongbox help volume-keys)"
             )
         scheme, key_id, ciphertext = map(str, values)
         if not _BASE64.fullmatch(ciphertext) or len(ciphertext) % 4:
             raise CustodyError(
-                "the wrapped key is damaged (its ciphertext is not base64): restore the key "
-                "backup or the LUKS header"
+                "the wrapped key is damaged (its ciphertext is not base64): restore the key backup "
+                "or the LUKS header (strongbox help volume-keys)"
             )
         return cls(scheme, key_id, ciphertext)
 

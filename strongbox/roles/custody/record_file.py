@@ -97,9 +97,16 @@ class Head:
 def check(head: Head) -> None:
     """:raises RecordError: for what no record may have."""
     if head.epoch < 1:
-        raise RecordError(f"epoch {head.epoch} of the {head.context}: epochs count from 1")
+        raise RecordError(
+            f"epoch {head.epoch} of the {head.context}: epochs count from 1 (the epoch is the "
+            "key's generation number), so its key backup was not written; this is a bug in "
+            "strongbox: report it"
+        )
     if not _UUID.fullmatch(head.uuid):
-        raise RecordError(f"{head.uuid!r} is not the UUID of a LUKS header ({head.context})")
+        raise RecordError(
+            f"{head.uuid!r} is not the UUID of a LUKS header ({head.context}), so its key backup "
+            "was not written; this is a bug in strongbox: report it"
+        )
 
 
 def seal(header: bytes, key: bytes, head: Head) -> tuple[Head, bytes]:

@@ -165,7 +165,8 @@ class Records:
                 present, body = record_file.read(head.path)
                 if present != head:
                     raise RecordError(
-                        f"key backup {head.path} changed during the rewrap: run it again"
+                        f"key backup {head.path} changed during the rewrap: run it again when no "
+                        "other run is changing keys"
                     )
                 files.write(head.path, replace(head, wrapped=wrapped).line() + body)
             changed += 1
@@ -222,9 +223,9 @@ class Records:
         found = self._heads(context)
         if found and epoch < found[0].epoch:
             raise RecordError(
-                f"epoch {epoch} of the {context} is older than {found[0].path}: the key backups "
-                "or the LUKS header were restored from an older copy; see "
-                "`strongbox help volume-keys`"
+                f"epoch {epoch} of the {context} is older than {found[0].path}: the key backups or "
+                "the LUKS header were restored from an older copy; get the newest key backups from "
+                "version control, and see `strongbox help volume-keys`"
             )
 
     def _put(self, head: Head, content: bytes, announce: Announce | None) -> Head:

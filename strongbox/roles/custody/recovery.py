@@ -43,7 +43,10 @@ def generate() -> RecoveryKey:
 def from_bytes(data: bytes) -> RecoveryKey:
     """:raises RecoveryKeyError: unless it is 32 bytes."""
     if len(data) != RANDOM_BYTES:
-        raise RecoveryKeyError(f"a recovery key has {RANDOM_BYTES} bytes, not {len(data)}")
+        raise RecoveryKeyError(
+            f"a recovery key has {RANDOM_BYTES} bytes, not {len(data)}; this is a bug in "
+            "strongbox: report it"
+        )
     text = base64.b32encode(data + _checksum(data)).decode()
     return RecoveryKey("-".join(re.findall("." * _GROUP, text)))
 

@@ -39,7 +39,8 @@ def days(folder: str | Path, holder: str) -> Mapping[str, datetime.date]:
         return _DAYS.validate_python(json.loads(data)["volumes"])
     except (ValueError, KeyError, TypeError, ValidationError):
         raise RecordError(
-            f"{path} is damaged: restore it, or remove it and run deploys/try_keys.py again"
+            f"{path} is damaged: restore it (the record of an operator's key tests) from version "
+            "control, or remove it and run deploys/try_keys.py again"
         ) from None
 
 

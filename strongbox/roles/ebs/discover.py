@@ -47,7 +47,7 @@ def hosts(cluster: str, instances: Sequence[Instance]) -> list[Found]:
         if role not in _NAMES or not number.isascii() or not number.isdigit():
             problems.append(
                 f"{item.id}: its tags {ROLE}={role!r} and {NUMBER}={number!r} must be broker, "
-                "controller, zookeeper or worker, and a number"
+                "controller, zookeeper or worker, and a number: correct the instance's tags in EC2"
             )
         else:
             name = f"{_NAMES[role]}{int(number)}"

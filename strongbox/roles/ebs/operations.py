@@ -138,7 +138,10 @@ def recorded(hosts: Hosts) -> Commands:
     volumes = {name: disk.id for name, disk in disks.items() if disk and disk.is_attached}
     if len(volumes) < len(disks):
         if state.is_executing:
-            raise refuse("a volume that was just attached is no longer attached: run again")
+            raise refuse(
+                "a volume that was just attached is no longer attached: run again, and if the EBS "
+                "volume is detached again, look in CloudTrail for who detaches it"
+            )
         if showing_changes():
             host.log("record the volumes as verified, once they are attached")
         yield StringCommand("true")
@@ -235,8 +238,8 @@ def reencrypted(hosts: Hosts, volume: str, service: Service) -> Commands:
         step = steps[0]
         if step is before:
             raise refuse(
-                f"{step.value}: the step had no effect: check the EBS volume in EC2 and on the "
-                "host, then run again"
+                f"volume {volume!r}: {step.value}: the step had no effect: check the EBS volume in "
+                "EC2 and on the host, then run again"
             )
         before = step
         if state.is_executing:

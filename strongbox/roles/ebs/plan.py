@@ -132,7 +132,7 @@ def unusable(key: Key) -> str:
     if key.manager != "CUSTOMER":
         return (
             f"{key.arn} is an AWS managed key, whose policy cannot be set: use a customer managed "
-            "key"
+            "key as ebs_kms_key"
         )
     if key.state == "PendingDeletion":
         return (
@@ -146,10 +146,14 @@ def unusable(key: Key) -> str:
             f"aws kms enable-key {as_option(key.arn)}"
         )
     if key.state != "Enabled":
-        return f"{key.arn} is in state {key.state}: it must be Enabled"
+        return (
+            f"{key.arn} is in state {key.state}: it must be Enabled; see `aws kms describe-key "
+            f"{as_option(key.arn)}`, or set ebs_kms_key to another key"
+        )
     if key.spec != "SYMMETRIC_DEFAULT" or key.usage != "ENCRYPT_DECRYPT":
         return (
-            f"{key.arn} is a key for {key.usage} ({key.spec}): EBS needs a symmetric encryption key"
+            f"{key.arn} is a key for {key.usage} ({key.spec}): EBS needs a symmetric encryption "
+            "key; set ebs_kms_key to one"
         )
     return ""
 

@@ -149,7 +149,10 @@ class EbsSettings(RoleSettings):
                 "ebs_volumes: is empty, although ebs_instance is set: declare at least one volume"
             )
         if self.volumes and not self.instance:
-            raise ValueError("ebs_volumes: needs ebs_instance and ebs_region")
+            raise ValueError(
+                "ebs_volumes: needs ebs_instance and ebs_region: set both for this host, or remove "
+                "ebs_volumes"
+            )
         for name in self.volumes:
             if not _NAME.fullmatch(name):
                 raise ValueError(

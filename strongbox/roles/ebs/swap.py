@@ -195,7 +195,10 @@ def _refused(now: Swap) -> str:
             "(strongbox help aws)"
         )
     if old.state not in ("available", "in-use"):
-        return f"{old.id} is in state {old.state}: only an available or in-use volume can be copied"
+        return (
+            f"{old.id} is in state {old.state}: only an available or in-use volume can be copied; "
+            "check it in EC2, then run again"
+        )
     if old.is_elsewhere(now.instance):
         return (
             f"{old.id} is attached to {', '.join(old.attached_to)}: that is not this host's "
@@ -204,7 +207,8 @@ def _refused(now: Swap) -> str:
     if old.zone != now.instance.zone:
         return (
             f"{old.id} is in {old.zone}, and {now.instance.id} in {now.instance.zone}: the volume "
-            "must be in its instance's availability zone"
+            "must be in its instance's availability zone; check ebs_instance and the volume's "
+            "strongbox tags"
         )
     if old.size_gib > now.size_gib:
         return (
@@ -220,7 +224,8 @@ def _refused(now: Swap) -> str:
     if now.host.mounted == OTHER and old.state == "in-use":
         return (
             "the device at its mount point is not an EBS volume (it may be an open LUKS volume): "
-            "only a file system directly on an EBS volume can be re-encrypted"
+            "only a file system directly on an EBS volume can be re-encrypted (for LUKS, see "
+            "`strongbox help volume-keys`)"
         )
     return ""
 
@@ -247,7 +252,8 @@ def plan_delete(
         stage = old.stage.value if old.stage else "unknown"
         raise EbsRefusal(
             f"ebs_delete_old: {name} was not replaced (its strongbox:state is {stage}): it is "
-            "kept, as only volumes that a re-encryption has replaced are deleted"
+            "kept, as only volumes that a re-encryption has replaced are deleted; check the volume "
+            "ID"
         )
     if old.state != "available" or old.attached_to:
         raise EbsRefusal(

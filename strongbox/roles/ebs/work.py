@@ -155,7 +155,10 @@ def _put_on(aws: Aws, place: Place, disk: EbsDisk, instance: Instance) -> None:
         aws.wait_volume(disk.id, "available")
     device = free_device(instance.devices)
     if device is None:
-        raise EbsRefusal(f"{place}: {instance.id} has no free device name: detach unused volumes")
+        raise EbsRefusal(
+            f"{place}: {instance.id} has no free device name: detach unused volumes from the "
+            "instance in EC2, then run again"
+        )
     aws.attach(disk.id, instance.id, device)
 
 
@@ -189,7 +192,9 @@ def take_swap_step(aws: Aws, host: EbsHost, now: Swap, step: Step) -> None:
         case Step.FINISH if new:
             aws.mark(new.id, Stage.CURRENT)
         case _:
-            raise AssertionError(f"{step} is not an AWS request")
+            raise AssertionError(
+                f"{step} is not an AWS request; this is a bug in strongbox: report it"
+            )
 
 
 def delete_old(aws: Aws, volume: str, snapshots: Sequence[str]) -> None:

@@ -69,7 +69,10 @@ def zookeeper(declared: Expected) -> dict[str, Any] | None:
 def _said(seen: Seen, who: str) -> Any:
     found = seen[who]
     if "error" in found:
-        raise CouldNotLook(f"{who} did not answer: {found['error']}")
+        raise CouldNotLook(
+            f"{who} did not answer: {found['error']}; check that the service is running and "
+            "reachable from this host"
+        )
     return found
 
 
@@ -104,7 +107,10 @@ def loggers(declared: Expected, seen: Seen) -> Judgement:
     for item in found:
         wanted = level(item.name, levels)
         if _LEVELS.index(item.value or "OFF") > _LEVELS.index(wanted):
-            wrong.append(f"logger {item.name} is at level {item.value}, more verbose than {wanted}")
+            wrong.append(
+                f"logger {item.name} is at level {item.value}, more verbose than {wanted}: reset "
+                "it with kafka-configs --entity-type broker-loggers"
+            )
     return Judgement(sorted(wrong), Observed(len(found), f"{len(found)} loggers of the broker"))
 
 
@@ -116,10 +122,18 @@ def audit(declared: Expected, seen: Seen) -> Judgement:
     levels = {item.name: item.value for item in _told(seen, 1, frames.configs)}
     found = levels.get(_AUDIT)
     if found is None:
-        raise CouldNotLook(f"the broker reports no level for {_AUDIT}")
+        raise CouldNotLook(
+            f"the broker reports no level for {_AUDIT}: check that its authorizer is enabled and "
+            "its logging configuration is as declared (deploys/site.py restores both)"
+        )
     quiet = _LEVELS.index(found) < _LEVELS.index("INFO")
     return Judgement(
-        [f"{_AUDIT} is at level {found}, which omits denied requests"] if quiet else [],
+        [
+            f"{_AUDIT} is at level {found}, which omits denied requests: set it to INFO with "
+            "kafka-configs --entity-type broker-loggers"
+        ]
+        if quiet
+        else [],
         f"{_AUDIT} is at level {found}",
     )
 
@@ -141,7 +155,8 @@ def settings(declared: Expected, seen: Seen) -> Judgement:
         return value == properties.get(name)
 
     wrong = [
-        f"{item.name} was changed at run time"
+        f"{item.name} was changed at run time: remove the override with kafka-configs "
+        "--delete-config"
         for item in found
         if item.source in frames.DYNAMIC
         and _SECURITY.fullmatch(item.name)
@@ -175,7 +190,10 @@ def acls(declared: Expected, seen: Seen) -> Judgement:
 def nodes(declared: Expected, seen: Seen) -> Judgement:
     broker, found = _broker(declared), _said(seen, "zookeeper")
     if not found["acls"]:
-        raise CouldNotLook(f"ZooKeeper has no Kafka znodes under {broker.chroot}")
+        raise CouldNotLook(
+            f"ZooKeeper has no Kafka znodes under {broker.chroot}: check the chroot in the "
+            "broker's zookeeper.connect, and that a broker has started"
+        )
     wrong = []
     for path, granted in found["acls"].items():
         for permissions, scheme, who in granted:

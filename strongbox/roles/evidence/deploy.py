@@ -153,7 +153,12 @@ def _probe(name: str, program: str, asked: Mapping[str, Any]) -> Mapping[str, An
         Probe, program=program, _stdin=json.dumps(asked), _ignore_errors=True
     )
     if said is None:
-        raise CouldNotLook("the connection to the host was lost")
+        raise CouldNotLook(
+            "the connection to the host was lost: check SSH access to it, then run again"
+        )
     if "error" in said:
-        raise CouldNotLook(f"the Python probe failed on the host: {said['error']}")
+        raise CouldNotLook(
+            f"the Python probe failed on the host: {said['error']}; check that python3 runs there "
+            "as root, then run again"
+        )
     return dict(said)

@@ -52,10 +52,14 @@ def understood(program: str, said: Mapping[str, Any], answers: int = 0) -> Mappi
     except ValidationError as error:
         problem = error.errors()[0]
         where = ".".join(map(str, problem["loc"]))
-        raise CouldNotLook(f"the host's response is invalid: {where}: {problem['msg']}") from None
+        raise CouldNotLook(
+            f"the host's response is invalid: {where}: {problem['msg']}; run again, and if it "
+            "persists, report it as a bug in strongbox"
+        ) from None
     if program == "ask" and len(said["answers"]) != answers:
         raise CouldNotLook(
-            f"the host reported on {len(said['answers'])} ports instead of {answers}"
+            f"the host reported on {len(said['answers'])} ports instead of {answers}; run again, "
+            "and if it persists, report it as a bug in strongbox"
         )
     return said
 

@@ -112,15 +112,24 @@ def _read(folder: Path) -> Kept:
     data = (folder / "report.json").read_bytes()
     digest = hashlib.sha256(data).hexdigest()
     if f"{digest}  report.json" not in (folder / SUMS).read_text().splitlines():
-        raise ValueError(f"report.json was modified: it does not match {SUMS}")
+        raise ValueError(
+            f"report.json was modified: it does not match {SUMS}; restore the report's folder from "
+            "your archive"
+        )
     try:
         found = _REPORT.validate_json(data)
     except ValidationError as error:
         problem = error.errors()[0]
         where = ".".join(map(str, problem["loc"]))
-        raise ValueError(f"report.json is not a valid report: {where}: {problem['msg']}") from None
+        raise ValueError(
+            f"report.json is not a valid report: {where}: {problem['msg']}; restore the report's "
+            "folder from your archive, or move it away"
+        ) from None
     if found.time.tzinfo is None:
-        raise ValueError("report.json is not a valid report: its time has no time zone")
+        raise ValueError(
+            "report.json is not a valid report: its time has no time zone; restore the report's "
+            "folder from your archive, or move it away"
+        )
     names_left_out = "left_out" in json.loads(data)
     return replace(found, folder=folder.name, sha256=digest, names_left_out=names_left_out)
 

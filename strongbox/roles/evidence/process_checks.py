@@ -18,7 +18,10 @@ _REDACTION = "redaction"
 def _process(seen: Seen) -> Mapping[str, Any]:
     found = read(seen["process"])
     if not found:
-        raise CouldNotLook("the service is not running")
+        raise CouldNotLook(
+            "the service is not running: see its journal (journalctl -u), and start it with "
+            "deploys/site.py"
+        )
     return dict(found)
 
 
@@ -65,7 +68,11 @@ def known_faults(declared: Expected, seen: Seen) -> Judgement:
             off = ["kafka_archive is not an Apache release, so its CVEs are not known"]
     if "zookeeper" in declared.identities:
         if "zookeeper" not in versions:
-            raise CouldNotLook(f"{declared.software}/libs: no ZooKeeper jar found")
+            raise CouldNotLook(
+                f"{declared.software}/libs: no ZooKeeper jar found, so the ZooKeeper version is "
+                "unknown: check that the declared Kafka archive includes ZooKeeper, and run "
+                "deploys/site.py"
+            )
         found["zookeeper"] = versions["zookeeper"]
     wrong = [line for item in found.items() for line in faults.opened(*item, arguments)]
     running = ", ".join(map(" ".join, found.items()))
@@ -81,7 +88,11 @@ def known_faults(declared: Expected, seen: Seen) -> Judgement:
 def zookeeper_version(declared: Expected, seen: Seen) -> Judgement:
     version = read(seen["versions"]).get("zookeeper", "")
     if not version:
-        raise CouldNotLook(f"{declared.software}/libs: no ZooKeeper jar found")
+        raise CouldNotLook(
+            f"{declared.software}/libs: no ZooKeeper jar found, so the ZooKeeper version is "
+            "unknown: check that the declared Kafka archive includes ZooKeeper, and run "
+            "deploys/site.py"
+        )
     is_old = re.match(r"3\.([0-7]|8\.[0-5]|9\.[0-4])(\.|$)", version)
     remedy = "use an archive that is stored on the operator's machine, and run deploys/site.py"
     wrong = [f"ZooKeeper {version} is too old: {remedy}"] if is_old else []
@@ -287,7 +298,8 @@ def ports(declared: Expected, seen: Seen) -> Judgement:
     expected = {f"tcp/{item.port}" for item in declared.listeners} | declared.ports
     sockets = read(seen["sockets"])
     wrong = {
-        f"{item['protocol']}/{item['port']} is open (user {item['user']})"
+        f"{item['protocol']}/{item['port']} is open (user {item['user']}): stop the process that "
+        "listens, or declare the port in evidence_open_ports"
         for item in sockets
         if f"{item['protocol']}/{item['port']}" not in expected
         # What others of the host talk about among themselves is not the network's.

@@ -89,7 +89,9 @@ def run(of: str, script: str, stdin: str = "") -> list[str]:
     try:
         return run_hidden(inventory.get_host(of), script, stdin).splitlines()
     except Unanswered as error:
-        raise CouldNotLook(f"a test could not be run: {error}") from None
+        raise CouldNotLook(
+            f"a test could not be run: {error}; correct that on {of}, then run again"
+        ) from None
 
 
 def _probe(of: str, mode: str, question: Mapping[str, Any], canary: str) -> dict[str, Any]:
@@ -106,7 +108,10 @@ def prove(hosts: Mapping[str, Expected], brokers: Mapping[str, Crashing]) -> lis
     # Here and not only before the run, as a deploy can call this from anywhere.
     forbidden = [line for broker in brokers.values() for line in broker.forbidden]
     if options().dry:
-        forbidden.append("crashing brokers has no dry run")
+        forbidden.append(
+            "crashing brokers has no dry run: leave out --dry, and use only a test cluster "
+            "(strongbox help verify)"
+        )
     if forbidden:
         raise CouldNotLook("\n".join(dict.fromkeys(forbidden)))
     first, topic = min(brokers), f"strongbox-canary-{secrets.token_hex(4)}"
@@ -173,7 +178,8 @@ def _listen(hosts: Mapping[str, Expected], first: str, topic: str, canary: str) 
         except CouldNotLook as error:
             said = listening[name].value or {}
             raise CouldNotLook(
-                f"{name} could not start the packet capture: {said.get('error', error)}"
+                f"{name} could not start the packet capture: {said.get('error', error)}; check "
+                "that root may open raw sockets there, then run again"
             ) from None
     copies = min(3, sum(item.broker is not None for item in hosts.values()))
     run(first, f"kafka-cli topics --create --if-not-exists --topic {topic} --partitions 3 "
@@ -255,7 +261,10 @@ def _crashed(name: str, broker: Crashing) -> str:
         (status,) = run(name, _OUT_OF_MEMORY)
         run(name, f"systemctl reset-failed kafka; systemctl restart kafka; {back}")
         if status != "3":
-            return f"the broker did not run out of memory, but exited with {status}"
+            return (
+                f"the broker did not run out of memory, but exited with {status}: see journalctl "
+                "-u kafka"
+            )
         broker.gate()
         run(name, f"{_CRASH}; sleep 1; {back}")
     except (CouldNotLook, PyinfraError) as error:
@@ -281,18 +290,24 @@ def _searched(declared: Expected, canary: str, began: float, crashed: bool) -> I
 
     def dumps() -> Judgement:
         if not said:
-            raise CouldNotLook("the host's files could not be searched")
+            raise CouldNotLook(
+                "the host's files could not be searched for dumps: see the result of proof.files "
+                "for the cause"
+            )
         wrong = [f"{path} was left behind" for path in said["dumps"]]
         return Judgement(wrong, Observed(said["read"], f"the names of {said['read']} files"))
 
     def disks() -> Judgement:
         found = _probe(name, "disks", {"holding": declared.folders}, canary)
         if not found["disks"]:
-            raise CouldNotLook("the host has no disk of its own that could be read")
+            raise CouldNotLook(
+                "the host has no disk of its own that could be read, as in a container: run "
+                "`strongbox prove` on hosts with block devices"
+            )
         if crashed and not found["inside"]:
             raise CouldNotLook(
                 "the search is inconclusive: it finds no canary in the broker's data directory "
-                "either"
+                "either, so this broker may hold no replica of the canary topic; run again"
             )
         wrong = [
             f"canary found {count} times on {disk}"

@@ -22,7 +22,9 @@ _CIPHERS = {
     *(f"ECDHE-{key}-{cipher}" for key in ("ECDSA", "RSA")
       for cipher in ("AES256-GCM-SHA384", "AES128-GCM-SHA256", "CHACHA20-POLY1305")),
 }  # fmt: skip
-_NO_HANDSHAKE = "no handshake was completed"
+_NO_HANDSHAKE = (
+    "no handshake was completed: see the results of wire.open and wire.version for this port"
+)
 
 
 @dataclass(frozen=True)
@@ -47,7 +49,10 @@ def _open(declared: Expected, ports: Sequence[Port]) -> Judgement:
     wrong = []
     for port in ports:
         if not port.answers:
-            raise CouldNotLook("no other host could probe the ports")
+            raise CouldNotLook(
+                "no other host could probe the ports: check that at least one other host of the "
+                "inventory is reachable over SSH"
+            )
         if not port.reached and not port.listener.optional:
             reasons = {str(item["absent"]) for item in port.answers.values()}
             wrong.append(f"port {port.listener.port}: {', '.join(sorted(reasons))}")
@@ -139,7 +144,10 @@ def _version(at: Meeting) -> Iterator[str]:
     elif version and version not in at.port.listener.protocols and version != old:
         yield f"negotiates {version}"
     if version is None or at.answer.get("old", "") is None:
-        raise CouldNotLook("no response to a TLS ClientHello in time")
+        raise CouldNotLook(
+            "no response to a TLS ClientHello in time: check the service's load and any firewall "
+            "in between, then run again"
+        )
 
 
 def _agreed(answer: Mapping[str, Any]) -> str:
@@ -164,7 +172,10 @@ def _cipher(at: Meeting) -> Iterator[str]:
     if cipher not in _CIPHERS:
         yield f"negotiates {cipher}"
     if at.answer.get("weak", "") is None:
-        raise CouldNotLook("no response to a ClientHello with weak ciphers in time")
+        raise CouldNotLook(
+            "no response to a ClientHello with weak ciphers in time: check the service's load and "
+            "any firewall in between, then run again"
+        )
 
 
 def _certificate(answer: Mapping[str, Any]) -> x509.Certificate:
@@ -175,7 +186,9 @@ def _certificate(answer: Mapping[str, Any]) -> x509.Certificate:
     try:
         return x509.load_der_x509_certificate(base64.b64decode(shown))
     except ValueError:
-        raise CouldNotLook("the presented certificate cannot be parsed") from None
+        raise CouldNotLook(
+            "the presented certificate cannot be parsed: inspect it with openssl s_client"
+        ) from None
 
 
 @check(
@@ -211,7 +224,10 @@ def _external_issuer(at: Meeting) -> Iterator[str]:
         )
     issuer, reason = _certificate(at.answer).issuer.rfc4514_string(), at.answer.get("untrusted")
     if reason is None:
-        raise CouldNotLook("no handshake was completed to validate the certificate chain")
+        raise CouldNotLook(
+            "no handshake was completed to validate the certificate chain: see the results of "
+            "wire.open and wire.version for this port"
+        )
     if reason:
         yield (
             f"presents a certificate issued by {issuer}, whose chain does not validate against "
@@ -261,7 +277,10 @@ def _expiry(at: Meeting) -> Iterator[str]:
 def _refused(answer: Mapping[str, Any], what: str) -> bool:
     """:raises CouldNotLook: when what happened could mean either."""
     if answer["let_in"] not in (True, False):
-        raise CouldNotLook(f"neither accepted nor rejected {what}: {answer['why']}")
+        raise CouldNotLook(
+            f"neither accepted nor rejected {what}: {answer['why']}; check the service's log, then "
+            "run again"
+        )
     return not answer["let_in"]
 
 

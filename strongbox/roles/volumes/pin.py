@@ -180,7 +180,10 @@ def check_not_replaced(found: Pin, known: Pin) -> None:
     """:raises HeaderMismatchError: unless *found* has the data of *known*, and no older keys."""
     before, after = known.volume_key, known.next_volume_key
     if not before:
-        raise HeaderMismatchError("its pin is damaged, or is that of an erased disk")
+        raise HeaderMismatchError(
+            "its pin is damaged, or is that of an erased disk (the pin is the host's record of the "
+            f"header's digests, in {PIN_DIR})"
+        )
     if after == ANY_KEY:
         allowed = [(before, ""), (before, found.next_volume_key)]
     else:

@@ -269,7 +269,8 @@ class VolumesSettings(RoleSettings):
         """Mount points that would hide one another."""
         points = sorted((f"{self.mount_point(name, base_dir)}/", name) for name in self.layout)
         return [
-            f"volumes_layout: the mount point of {below!r} is inside that of {above!r}"
+            f"volumes_layout: the mount point of {below!r} is inside that of {above!r}: give each "
+            "volume a separate mount point"
             for (upper, above), (lower, below) in itertools.combinations(points, 2)
             if lower.startswith(upper)
         ]

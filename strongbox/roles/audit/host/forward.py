@@ -72,10 +72,13 @@ class Relp:
         while len(self.open) > most:
             command, data = self._answer()
             if command != b"rsp":
-                raise Refused("the receiver closed the RELP session")
+                raise Refused(
+                    "the receiver closed the RELP session: see the log of the SIEM in audit_siem"
+                )
             if not data.startswith(b"200"):
                 raise Refused(
-                    f"the receiver rejected an event: {data[:200].decode(errors='replace')}"
+                    f"the receiver rejected an event: {data[:200].decode(errors='replace')}; see "
+                    "the log of the SIEM in audit_siem"
                 )
             place = self.open.popleft()
             if place:
@@ -91,7 +94,10 @@ class Relp:
                     self.held = self.held[end + (found[3] == b" ") :]
                     return found[1], data
             elif len(self.held) > _LONGEST_HEAD:
-                raise Refused("the receiver does not speak RELP")
+                raise Refused(
+                    "the receiver does not speak RELP: correct the port in audit_siem, or use "
+                    "syslog:// for a SIEM without RELP"
+                )
             self.held += received(self.connection)
 
     def records(self, batch: Batch) -> Iterator[Place]:
@@ -134,7 +140,10 @@ class Syslog:
 def received(connection: ssl.SSLSocket) -> bytes:
     got = connection.recv(1 << 16)
     if not got:
-        raise Refused("the receiver hung up")
+        raise Refused(
+            "the receiver hung up: check that the SIEM in audit_siem is running and trusts this "
+            "host's client certificate"
+        )
     return got
 
 

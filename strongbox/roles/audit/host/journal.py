@@ -76,7 +76,10 @@ def follow(unit: str, cursor: str) -> Iterator[Entry | None]:
                     *lines, held = held.split(b"\n")
                     yield from (shortened(json.loads(line)) for line in lines)
             if process.wait() != -signal.SIGTERM:  # as when systemd stops the unit
-                raise OSError(f"journalctl exited with code {process.returncode}")
+                raise OSError(
+                    f"journalctl exited with code {process.returncode}: check the journal with "
+                    "journalctl --verify"
+                )
         finally:
             process.terminate()
 

@@ -78,7 +78,9 @@ class Chain:
         now, limit = time.monotonic(), room(self.folder, self.gib, HOST_PART)
         taken = sum(path.stat().st_size for path in Path(self.folder).glob("audit-*"))
         if taken + len(data) > limit:
-            raise OSError("the log has reached its size limit")
+            raise OSError(
+                "the log has reached its size limit: raise audit_keep_gib, or enlarge the volume"
+            )
         is_large = self.size > min(_LARGEST_FILE, limit / _FILES_IN_LIMIT)
         if not self.file or is_large or (self.size and now - self.began > _FILE_LASTS_S):
             # Names stay in order even if the clock goes back.
@@ -90,7 +92,9 @@ class Chain:
             end = os.fstat(descriptor).st_size
             if os.write(descriptor, data) < len(data):
                 os.ftruncate(descriptor, end)
-                raise OSError("the volume is full")
+                raise OSError(
+                    f"the volume is full: free space for {self.folder}, or enlarge the volume"
+                )
             self.size = end + len(data)
         finally:
             os.close(descriptor)

@@ -92,7 +92,8 @@ def tls(
     except OSError:  # of which ssl.SSLError is one
         raise CustodyError(
             f"{where}: the private key is missing, is not unencrypted PEM, or does not match the "
-            "certificate"
+            "certificate: supply the KMIP client certificate's own key, in PEM and without a "
+            "passphrase"
         ) from None
     return context
 
@@ -150,7 +151,7 @@ class KmipCustody(Custody):
         except InvalidTag:
             raise CustodyError(
                 f"the wrapped key does not belong to the {context}, or is damaged: restore the key "
-                "backup or the LUKS header"
+                "backup or the LUKS header (strongbox help volume-keys)"
             ) from None
         return checks.key(key, context)
 
@@ -238,7 +239,9 @@ class KmipCustody(Custody):
         with suppress(wire.KmipError):
             if problem := _unfit(self._client.attributes(key), usage):
                 return f"the key {problem}"
-        return _REASONS.get(error.reason, f"the KMIP server {error}")
+        return _REASONS.get(
+            error.reason, f"the KMIP server {error}: look for the request in the server's log"
+        )
 
 
 def at_boot(settings: Mapping[str, Any], identity: str) -> KmipCustody:

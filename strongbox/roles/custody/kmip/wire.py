@@ -193,7 +193,10 @@ def _value(kind: int, data: memoryview, depth: int) -> Items | int | str | bytes
 
 
 def _broken(how: str) -> KmipError:
-    return KmipError(f"sent an invalid KMIP response: it {how}")
+    return KmipError(
+        f"sent an invalid KMIP response: it {how}; check that custody_kmip_servers names the "
+        "server's KMIP port (usually 5696), and see the server's log"
+    )
 
 
 T = TypeVar("T", int, str, bytes, tuple[Item, ...])
@@ -231,7 +234,7 @@ def server(value: str) -> tuple[str, int]:
     match = _SERVER.fullmatch(value)
     port = int(match[3] or PORT) if match else 0
     if not match or not 0 < port < 65536:
-        raise ValueError("must be HOST or HOST:PORT")
+        raise ValueError("must be HOST or HOST:PORT, such as kmip.example.com:5696")
     return match[1] or match[2], port
 
 
@@ -332,7 +335,10 @@ class KmipClient:
             self._version = version
             return answer
         versions = " or ".join(f"{major}.{minor}" for major, minor in VERSIONS)
-        raise KmipError(f"does not accept the request in KMIP {versions}")
+        raise KmipError(
+            f"does not accept the request in KMIP {versions}: enable one of these protocol "
+            "versions on the server"
+        )
 
     def _exchange(
         self, server: tuple[str, int], operation: int, version: tuple[int, int], payload: Items

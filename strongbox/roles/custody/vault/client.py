@@ -206,7 +206,9 @@ def _meaning(status: int, content: bytes, setting: str) -> dict[str, Any]:
         answer = json.loads(content or b"{}")
     text = str(answer.get("errors", "")) if isinstance(answer, dict) else ""
     if "sealed" in text and status == 503:
-        raise CustodyAway("Vault is sealed: have it unsealed, then run it again")
+        raise CustodyAway(
+            "Vault is sealed: have it unsealed (`vault operator unseal`), then run it again"
+        )
     if status == 307:
         raise CustodyAway(
             f"Vault answered with a redirect (HTTP 307), which is not followed: set {setting} to "

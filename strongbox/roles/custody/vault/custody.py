@@ -161,7 +161,7 @@ def _meaning(refusal: VaultError, what: str, key: str, context: KeyContext) -> C
     if "message authentication failed" in refusal.text:
         return _NotOpened(
             f"{what}: the ciphertext does not belong to the {context}, or is damaged: restore the "
-            "key backup or the LUKS header"
+            "key backup or the LUKS header (strongbox help volume-keys)"
         )
     if "(too old)" in refusal.text:
         return _NotOpened(
@@ -182,7 +182,8 @@ def _meaning(refusal: VaultError, what: str, key: str, context: KeyContext) -> C
         "version is too new": "it was wrapped by a version of the key that this server does not "
         "have: correct custody_vault_address, or restore the server from a newer backup",
         "invalid ciphertext": (
-            "the ciphertext is damaged: restore the key backup or the LUKS header"
+            "the ciphertext is damaged: restore the key backup or the LUKS header (strongbox help "
+            "volume-keys)"
         ),
         "key derivation": "the key uses key derivation: create one with derived=false",
         "not supported for key type": "the key must be of type aes256-gcm96",
@@ -201,7 +202,10 @@ def _meaning(refusal: VaultError, what: str, key: str, context: KeyContext) -> C
             "custody_vault_namespace"
         ),
     }
-    why = by_status.get(refusal.status, f"Vault refuses the request ({refusal})")
+    why = by_status.get(
+        refusal.status,
+        f"Vault refuses the request ({refusal}): look for the request in Vault's audit log",
+    )
     return CustodyError(f"{what}: {why}")
 
 

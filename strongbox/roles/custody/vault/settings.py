@@ -103,9 +103,15 @@ class Vault(Custodian):
         for field in ("vault_key", "vault_old_keys"):
             self.demand(field, _KEY, "MOUNT/NAME, such as transit/kafka")
         if bool(self.vault_role_id) != bool(self.vault_secret_id_file):
-            raise ValueError("custody_vault_role_id and custody_vault_secret_id_file: set both")
+            raise ValueError(
+                "custody_vault_role_id and custody_vault_secret_id_file: set both to log in with "
+                "AppRole, or neither to use a token"
+            )
         if self.vault_role_id and self.vault_token_command:
-            raise ValueError("custody_vault_role_id and custody_vault_token_command: set only one")
+            raise ValueError(
+                "custody_vault_role_id and custody_vault_token_command: set only one, as they are "
+                "two ways to log in to Vault"
+            )
         if self.vault_old_keys and not self.vault_address:
             raise ValueError("custody_vault_address: is required with custody_vault_old_keys")
         return self

@@ -2,7 +2,7 @@
 # Arguments: ROOT (empty, but for tests), MOUNT POINT, SERIAL, FILE SYSTEM, UNIT that must be stopped.
 set -eu
 root=$1; target=$2; serial=$3; type=$4; unit=$5
-fail() { echo "$target: $*; nothing was mounted" >&2; exit 1; }
+fail() { echo "$target: $*; nothing was mounted: correct that on the host, then run again" >&2; exit 1; }
 exec 9>>"$root/run/strongbox-ebs.lock"; flock 9
 ! systemctl is-active --quiet "$unit" || fail "$unit is running"
 name=

@@ -2,7 +2,7 @@
 # Arguments: ROOT (empty, but for tests), MOUNT POINT, SERIAL that the disk there must have, UNIT that must be stopped.
 set -eu
 root=$1; target=$2; serial=$3; unit=$4
-fail() { echo "$target: $*; nothing was unmounted" >&2; exit 1; }
+fail() { echo "$target: $*; nothing was unmounted: correct that on the host, then run again" >&2; exit 1; }
 exec 9>>"$root/run/strongbox-ebs.lock"; flock 9
 ! systemctl is-active --quiet "$unit" || fail "$unit is running"
 source=$(findmnt -rno SOURCE --mountpoint "$target") || exit 0

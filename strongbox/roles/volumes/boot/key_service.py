@@ -129,9 +129,15 @@ def load_config(path: str) -> Config:
             declared=str(data.get("declared", "")),
         )
     except OSError as error:
-        raise Refused(f"{path}: {error.strerror}: run deploys/site.py") from None
+        raise Refused(
+            f"{path}: {error.strerror}: run deploys/site.py, which installs this configuration of "
+            "the boot unlock service"
+        ) from None
     except (KeyError, TypeError, ValueError, AttributeError):
-        raise Refused(f"{path} is damaged: run deploys/site.py") from None
+        raise Refused(
+            f"{path} is damaged: run deploys/site.py, which rewrites this configuration of the "
+            "boot unlock service"
+        ) from None
 
 
 def asked_for(connection: socket.socket) -> str:
@@ -142,11 +148,17 @@ def asked_for(connection: socket.socket) -> str:
     packed = connection.getsockopt(socket.SOL_SOCKET, socket.SO_PEERCRED, struct.calcsize("3i"))
     _, uid, _ = struct.unpack("3i", packed)
     if uid != os.geteuid():
-        raise Refused(f"user {uid} asked for a key: only root may")
+        raise Refused(
+            f"user {uid} asked for a key: only root may request volume keys; if this is "
+            "unexpected, find out which process of that user connected"
+        )
     address = connection.getpeername()
     found = _PEER.fullmatch(address) if isinstance(address, bytes) else None
     if not found:
-        raise Refused("the request names no volume: only systemd-cryptsetup may request a key")
+        raise Refused(
+            "the request names no volume: only systemd-cryptsetup may request a key; to open a "
+            "volume by hand, run deploys/unlock.py"
+        )
     return found[1].decode()
 
 
@@ -166,8 +178,14 @@ def read_metadata(device: str) -> Any:
         return json.loads(output)
     except (OSError, subprocess.SubprocessError, ValueError):
         if not Path(device).exists():
-            raise Unavailable(f"{device} does not exist") from None
-        raise Unavailable(f"the LUKS2 header of {device} cannot be read") from None
+            raise Unavailable(
+                f"{device} does not exist: attach the disk, or correct its device in "
+                "volumes_layout and run deploys/site.py"
+            ) from None
+        raise Unavailable(
+            f"the LUKS2 header of {device} cannot be read: check the disk with dmesg and "
+            f"`cryptsetup luksDump {device}`; deploys/restore_header.py restores a damaged header"
+        ) from None
 
 
 def authenticate(metadata: Any, volume: Volume, config: Config) -> None:
@@ -208,7 +226,8 @@ def tokens(volume: Volume, config: Config) -> list[Any]:
     found = [item.wrapped for item in token.seen(metadata).bound(token.Purpose.VOLUME)]
     if not found:
         raise Refused(
-            f"{volume.device} has no wrapped key in its LUKS2 tokens: use deploys/unlock.py"
+            f"{volume.device} has no wrapped key in its LUKS2 tokens: use deploys/unlock.py, which "
+            "opens the volume or prints the fix"
         )
     return found
 
@@ -321,7 +340,11 @@ def persist(attempt: Callable[[], T], name: str, config: Config, connection: soc
 def keep_off_swap() -> None:
     """Best effort here; the unit forbids swap too."""
     if ctypes.CDLL(None, use_errno=True).mlockall(_MCL_CURRENT | _MCL_FUTURE) != 0:
-        log(WARNING, f"memory is not locked: {os.strerror(ctypes.get_errno())}")
+        log(
+            WARNING,
+            f"memory is not locked: {os.strerror(ctypes.get_errno())}; keys could reach swap: "
+            "check LimitMEMLOCK of strongbox-key@.service",
+        )
 
 
 def main(arguments: list[str] | None = None) -> int:
@@ -337,11 +360,15 @@ def main(arguments: list[str] | None = None) -> int:
             name = asked_for(connection)
         except OSError:
             raise Refused(
-                "standard input is not a socket: only systemd can start this program"
+                "standard input is not a socket: only systemd can start this program, through "
+                "strongbox-key.socket; to open a volume by hand, run deploys/unlock.py"
             ) from None
         volume = config.volumes.get(name)
         if volume is None:
-            raise Refused(f"{options.config} has no volume of that name")
+            raise Refused(
+                f"{options.config} has no volume of that name: run deploys/site.py, which updates "
+                "that file and /etc/crypttab"
+            )
         attempt = partial(unwrapping(config), volume)
         key = persist(attempt, name, config, connection)
         connection.sendall(key)

@@ -64,7 +64,8 @@ def known_to_custody(service: files.KeyService) -> Commands:
         if not service.identity:
             raise SecretError(
                 "volumes_unlock_identity is not set, so the host has no credential for its key "
-                "service"
+                "service: set it to the file with the host's Vault secret ID or KMIP client "
+                "certificate (strongbox help boot-unlock)"
             )
         file = Path(service.identity).expanduser()
         content = secret_source.from_file(file, "identity")

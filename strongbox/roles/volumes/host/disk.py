@@ -399,7 +399,9 @@ class Disk:
             self.fail(doing)
 
     def fail(self, doing: str) -> NoReturn:
-        why = f"{doing} failed; see above"
+        why = (
+            f"{doing} failed; see above for the command's error, correct the cause, then run again"
+        )
         try:
             Disk(self.name).whole(0, 4096)
         except OSError:
@@ -414,7 +416,9 @@ def locked(device: str) -> Disk:
     """Until this program ends. Waits for udev, which opens disks for a moment after changes."""
     disk = Disk(device)
     if not disk.is_there:
-        disk.refuse("the disk is gone (see dmesg); nothing was changed", BUSY)
+        disk.refuse(
+            "the disk is gone (see dmesg); nothing was changed: reattach it, then run again", BUSY
+        )
     os.set_inheritable(disk.file, True)
     if disk.run("flock", "-x", "-w", "60", str(disk.file)):
         why = "another process holds its lock, such as a re-encryption from an interrupted run"

@@ -171,7 +171,10 @@ def kill(device: str, digest: str, slot: str, kept: str) -> None:
     key = given_key()
     disk = header_of(device, digest)
     if slot == kept:
-        disk.refuse(f"keyslot {slot} cannot be removed and kept at once")
+        disk.refuse(
+            f"keyslot {slot} cannot be removed and kept at once; this is a bug in strongbox: "
+            "report it"
+        )
     # cryptsetup removes any keyslot, the last one too, without asking for a key.
     prove(disk, key, kept)
     disk.change("removing a key", "cryptsetup", "luksKillSlot", "--batch-mode", disk.path, slot)
@@ -242,9 +245,17 @@ def claim(disk: Disk, uuid: str = "") -> None:
     ]  # fmt: skip
     if any(others):
         found = ", ".join(filter(None, others))
-        disk.refuse(f"the disk is in use or holds other data ({found}); nothing was changed", BUSY)
+        disk.refuse(
+            f"the disk is in use or holds other data ({found}); nothing was changed: check the "
+            "device in volumes_layout, and inspect the disk with lsblk",
+            BUSY,
+        )
     if not seen.holders and not seen.exclusive:
-        disk.refuse("another process has it open, or it is read-only; nothing was changed", BUSY)
+        disk.refuse(
+            "another process has it open, or it is read-only; nothing was changed: stop that "
+            "process or make the disk writable, then run again",
+            BUSY,
+        )
     if not seen.holders:
         os.set_inheritable(os.open(disk.path, os.O_RDWR | os.O_EXCL), True)
 
@@ -276,7 +287,9 @@ def erase(device: str, digest: str, serial: str, uuid: str = "") -> None:
     disk = header_of(device, digest)
     if disk.serial != serial:
         disk.refuse(
-            "its serial number changed after this step was planned; nothing was changed", CHANGED
+            "its serial number changed after this step was planned; nothing was changed: check "
+            "which disk is attached, then run again",
+            CHANGED,
         )
     claim(disk)
     # It fails when the header is damaged; what follows does not need it.
@@ -289,7 +302,10 @@ def erase(device: str, digest: str, serial: str, uuid: str = "") -> None:
             "status=none",
         )  # fmt: skip
     if disk.whole(0, HEAD).strip(b"\0"):
-        disk.refuse("its LUKS header is still present after overwriting")
+        disk.refuse(
+            "its LUKS header is still present after overwriting: the disk does not store writes "
+            "(see dmesg); treat it as not erased, and destroy it or sanitize it with another tool"
+        )
     if uuid:  # so that no copy of the header is accepted again
         write_pin(uuid, Pin())
 

@@ -56,7 +56,7 @@ def unused(disk: Disk) -> Seen:
         (seen.swap or seen.holders or not seen.exclusive, "it is in use"),
     ):
         if is_so:
-            disk.refuse(f"{problem}; not formatted")
+            disk.refuse(f"{problem}; not formatted: inspect the disk with lsblk, then run again")
     return seen
 
 
@@ -91,7 +91,7 @@ def format_disk(
         (why == "wipe" and seen.uuid == uuid, "it already holds this volume"),
     ):
         if is_so:
-            disk.refuse(f"{problem}; not formatted")
+            disk.refuse(f"{problem}; not formatted: inspect the disk with lsblk, then run again")
     write_pin(uuid, Pin())  # the disk that this one replaces is no longer the volume
     if why == "wipe":
         for path in (*(f"/dev/{name}" for name in seen.children), disk.path):
@@ -100,7 +100,10 @@ def format_disk(
             subprocess.run(["udevadm", "settle", "--timeout", "30"], check=False)
         left = unused(disk)
         if left.blkid != NOTHING or left.children or left.signatures:
-            disk.refuse("could not be wiped; not formatted")
+            disk.refuse(
+                "could not be wiped; not formatted: see what is left on it with wipefs and lsblk, "
+                "then run again"
+            )
     # From here until there is a file system this block says that the disk is ours to format again.
     disk.write("marking it", f"{MARK}{uuid}".encode().ljust(4096, b"\0"), at=HEAD)
     sector = 512 if seen.size % 4096 else 4096  # a partition can end anywhere
@@ -120,9 +123,15 @@ def volume_on(device: str, uuid: str, label: str = "") -> Disk:
     disk = locked(device)
     _, tags = disk.probe()
     if (tags.get("TYPE"), tags.get("UUID")) != ("crypto_LUKS", uuid):
-        disk.refuse("it does not have the LUKS header of this volume")
+        disk.refuse(
+            "it does not have the LUKS header of this volume: check which disk is attached and its "
+            "device in volumes_layout, then run again"
+        )
     if label and tags.get("LABEL") != label:
-        disk.refuse("it is not a volume that is being set up")
+        disk.refuse(
+            "it is not a volume that is being set up (its LUKS label changed during the run): "
+            "check that no other run is active, then run again"
+        )
     return disk
 
 
@@ -130,11 +139,17 @@ def opened_on(disk: Disk, uuid: str, mapping: str) -> Disk:
     """The open volume; refuses when that is another."""
     found = opened(mapping)
     if not found:
-        disk.refuse(f"/dev/mapper/{mapping} is not open")
+        disk.refuse(f"/dev/mapper/{mapping} is not open: run again, which opens it")
     if not found.is_of(uuid):
-        disk.refuse(f"/dev/mapper/{mapping} is another volume")
+        disk.refuse(
+            f"/dev/mapper/{mapping} is another volume: inspect it with `cryptsetup status "
+            f"{mapping}`, and close it if nothing needs it"
+        )
     if found.on != (disk.kernel,):
-        disk.refuse(f"/dev/mapper/{mapping} is open on another disk")
+        disk.refuse(
+            f"/dev/mapper/{mapping} is open on another disk: inspect it with `cryptsetup status "
+            f"{mapping}`, and close it if nothing needs it"
+        )
     return Disk(f"/dev/{found.kernel}")
 
 
@@ -148,7 +163,7 @@ def close(device: str, uuid: str, label: str, mapping: str) -> None:
     """Closes a volume that an interrupted run left open and never mounted, as its label says."""
     disk, found = volume_on(device, uuid, label), opened(mapping)
     if found and found.mounted:
-        disk.refuse(f"/dev/mapper/{mapping} is mounted; not closed")
+        disk.refuse(f"/dev/mapper/{mapping} is mounted; not closed: unmount it, then run again")
     if found:
         disk.change("closing it", "cryptsetup", "close", "--", mapping)
 
@@ -160,7 +175,10 @@ def open_volume(device: str, uuid: str, mapping: str, *flags: str) -> None:
         try:
             check_header(disk.metadata(), Pin.from_json(read_pins().get(uuid, "")))
         except HeaderMismatchError as error:
-            disk.refuse(f"its LUKS header is not authentic: {error}; it stays closed")
+            disk.refuse(
+                f"its LUKS header is not authentic: {error}; it stays closed (strongbox help "
+                "volume-keys)"
+            )
         words = (
             "cryptsetup",
             "open",
@@ -176,13 +194,17 @@ def open_volume(device: str, uuid: str, mapping: str, *flags: str) -> None:
         status = disk.run(*words, given=key)
         if status == WRONG_KEY:
             disk.refuse(
-                "the machine key in its LUKS token does not open it; see: strongbox help volumes"
+                "the machine key in its LUKS token does not open it; restore the header or use the "
+                "recovery key (strongbox help volume-keys)"
             )
         if status and not opened(mapping):  # systemd may open it at the same time
             disk.fail("opening it")
     found = opened(mapping)
     if not found or not found.is_of(uuid):
-        disk.refuse(f"/dev/mapper/{mapping} is another volume")
+        disk.refuse(
+            f"/dev/mapper/{mapping} is another volume: inspect it with `cryptsetup status "
+            f"{mapping}`, and close it if nothing needs it"
+        )
 
 
 def make_filesystem(
@@ -196,14 +218,19 @@ def make_filesystem(
     else:
         disk = opened_on(volume_on(device, uuid, label), uuid, mapping)
         if not disk.is_free():
-            disk.refuse("it is in use; no file system was created")
+            disk.refuse(
+                "it is in use; no file system was created: stop whatever uses it, then run again"
+            )
         # What nobody has written reads as random bytes, in which blkid now and then finds a file
         # system.
         disk.write("creating its file system", bytes(MIB))
         # mkfs.ext4 refuses nothing when nobody is at a terminal, so that is looked at here.
         is_empty = disk.probe()[0] == NOTHING and not disk.signatures() and disk.is_free()
     if not is_empty:
-        disk.refuse("it is not empty; no file system was created")
+        disk.refuse(
+            "it is not empty; no file system was created: inspect it with wipefs and lsblk, then "
+            "run again"
+        )
     named = {"xfs": ("-m", f"uuid={own_uuid}"), "ext4": ("-U", own_uuid)}[kind]
     options = named if own_uuid != "-" else ()
     disk.change("creating its file system", f"mkfs.{kind}", "-q", *options, disk.path)
@@ -216,7 +243,10 @@ def finish(device: str, uuid: str, label: str, mapping: str, kind: str) -> None:
     disk = volume_on(device, uuid)
     inner = opened_on(disk, uuid, mapping)
     if inner.probe()[1].get("TYPE") != kind:
-        disk.refuse(f"/dev/mapper/{mapping} holds no {kind} file system")
+        disk.refuse(
+            f"/dev/mapper/{mapping} holds no {kind} file system: inspect it with blkid, then run "
+            "again"
+        )
     disk.change("writing its file system", "sync", inner.path)
     disk.change("labelling it", "cryptsetup", "config", "--label", label, "--", disk.path)
 
@@ -229,9 +259,15 @@ def mount(name: str, source: str, path: str, kind: str) -> None:
         return
     if point.state not in ("absent", "empty") or point.conflict:
         found = ", ".join((point.state, *point.conflict))
-        refuse(f"volume {name}: not mounted, because the mount point {path} is unusable: {found}")
+        refuse(
+            f"volume {name}: not mounted, because the mount point {path} is unusable: {found}; "
+            "make it an empty folder that no other mount or fstab entry uses, then run again"
+        )
     if disk.probe()[1].get("TYPE") != kind:
-        refuse(f"volume {name}: it holds no {kind} file system; not mounted")
+        refuse(
+            f"volume {name}: it holds no {kind} file system; not mounted: compare `blkid {source}` "
+            "with filesystem in volumes_layout"
+        )
     os.umask(0o022)  # services have to pass the folders above
     Path(path).mkdir(parents=True, exist_ok=True)
     below = os.open(path, os.O_RDONLY | os.O_DIRECTORY)
@@ -262,7 +298,10 @@ def block(table: str, count: str) -> None:
     file, new = Path(table), Path(f"{table}.strongbox-new")
     old = lines(file, "surrogateescape")
     if file.is_symlink():
-        refuse(f"{table} is a symbolic link: not changed")
+        refuse(
+            f"{table} is a symbolic link: not changed; replace it with a regular file, then run "
+            "again"
+        )
     if [line for line in old if line in BLOCK] not in ([], BLOCK):
         pair = " and ".join(map(repr, BLOCK))
         refuse(

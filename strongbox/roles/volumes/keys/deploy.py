@@ -77,8 +77,8 @@ def reencrypt(hosts: Hosts) -> None:
     elsewhere = [item.name for item in headers if item != volume and begun(headers[item])]
     if elsewhere:
         raise OperationError(
-            f"{', '.join(elsewhere)} is being re-encrypted: finish that first, with --data "
-            f"volumes_reencrypt_confirm={elsewhere[0]}"
+            f"{', '.join(elsewhere)} is being re-encrypted: finish that first, with "
+            f"deploys/reencrypt_volumes.py --data volumes_reencrypt_confirm={elsewhere[0]}"
         )
     if volume in mine.volumes:
         reencrypted_volume(name=f"Keys: re-encrypt {volume.name}", volume=volume, keys=mine)

@@ -35,7 +35,10 @@ def named(confirm: str, found: Mapping[VolumeKeys, Header]) -> VolumeKeys:
         is_what = (
             f"the serial number of several disks ({', '.join(volume.name for volume in those)})"
         )
-    raise OperatorError(f"volumes_erase_confirm: {confirm!r} is {is_what}; nothing was erased")
+    raise OperatorError(
+        f"volumes_erase_confirm: {confirm!r} is {is_what}; nothing was erased: give the serial "
+        "number or LUKS UUID of exactly one disk (`lsblk -o NAME,SERIAL,UUID` on the host)"
+    )
 
 
 def check(volume: VolumeKeys, found: Header) -> None:

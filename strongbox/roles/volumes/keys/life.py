@@ -37,7 +37,8 @@ def _read(volume: VolumeKeys, said: Sequence[str]) -> Header:
         return _HEADERS.validate_json("".join(said))[volume.device]
     except ValidationError:
         raise OperatorError(
-            f"the host's report on the LUKS header of {volume.device} cannot be parsed: run again"
+            f"the host's report on the LUKS header of {volume.device} cannot be parsed: run again; "
+            "if it happens again, this is a bug in strongbox: report it"
         ) from None
 
 
@@ -85,7 +86,7 @@ def _with_records(seen: KeysSeen, volume: VolumeKeys, records: Records, pin: Pin
 def check(volume: VolumeKeys, found: Header) -> None:
     """:raises OperatorError: unless it is this volume, whole, and no re-encryption was begun."""
     check_disk(volume, found)
-    plan.check(found.requirements, found.whole)
+    plan.check(found.requirements, found.whole, volume.name)
 
 
 def check_disk(volume: VolumeKeys, found: Header) -> None:
@@ -207,12 +208,13 @@ class Life:
             image = gzip.decompress(base64.b64decode("".join(lines), validate=True))
         except (ValueError, OSError, EOFError) as error:
             raise OperatorError(
-                f"the header backup of {self.volume.device} is damaged: restore the key backups "
-                "from version control"
+                f"the header backup of {self.volume.device} is damaged: it was corrupted on its "
+                "way from the host and was not saved; run again"
             ) from error
         if hashlib.sha256(image).hexdigest() != found.image or read_backup(image) is None:
             raise OperatorError(
-                f"the header backup of {self.volume.device} is incomplete: run again"
+                f"the header backup of {self.volume.device} is incomplete: it does not match the "
+                "header on the host and was not saved; run again"
             )
         return image
 
@@ -309,8 +311,9 @@ class Life:
         if entry is None or not entry.fingerprint:
             raise trust.NotAuthenticError(
                 f"token {token.id} of {self.volume.device} announces a {token.purpose.label} that "
-                f"cannot be authenticated: remove it with cryptsetup token remove --token-id "
-                f"{token.id} {self.volume.device}, and run again"
+                "cannot be authenticated, as the host has no record that strongbox created it: "
+                f"remove it with cryptsetup token remove --token-id {token.id} "
+                f"{self.volume.device}, and run again"
             )
         kdf = "pbkdf2" if token.purpose is Purpose.VOLUME else "argon2id"
         return self._change("keys-add", found, str(by.slot), str(token.slot), kdf, keys=(by, token))

@@ -26,7 +26,7 @@ from strongbox.roles.volumes.keys.pinning import pin_steps
 from strongbox.roles.volumes.keys.plan import Goal
 from strongbox.roles.volumes.keys.reencrypt import Reencryption
 from strongbox.roles.volumes.keys.rehearse import rehearse
-from strongbox.roles.volumes.keys.runner import Act, key_command, on_host
+from strongbox.roles.volumes.keys.runner import Act, key_command, on_host, with_volume
 from strongbox.roles.volumes.luks2 import Header
 from strongbox.roles.volumes.operations import question
 from strongbox.roles.volumes.plan import Action
@@ -70,7 +70,11 @@ def deviations(name: str, keys: VolumesHost) -> list[str]:
 
 def header_deviations(volume: VolumeKeys, header: Header, keys: VolumesHost) -> list[str]:
     """Returns what check ``volumes.keys`` reports for one volume. Unwraps no key."""
-    found = [] if header.whole else ["one copy of its LUKS header is damaged"]
+    found = (
+        []
+        if header.whole
+        else ["one copy of its LUKS header is damaged: run deploys/site.py, which repairs it"]
+    )
     try:
         seen, goal, steps = planned(volume, header, keys, frozenset())
         pinning = pin_steps(volume, header, keys.records)
@@ -94,7 +98,7 @@ def _decided(volume: VolumeKeys, keys: VolumesHost, decide: Callable[[Header], T
     try:
         return decide(_header(volume, _looked(host.name, keys)))
     except ERRORS as error:
-        raise refuse(str(error)) from None
+        raise refuse(with_volume(volume, error)) from None
 
 
 def planned(
@@ -159,7 +163,7 @@ def changed_keys(
         looked = settled(question(keys), "the LUKS headers", lambda looked: bool(decide(looked)[2]))
         seen, goal, steps = decide(looked)
     except ERRORS as error:
-        raise refuse(str(error)) from None
+        raise refuse(with_volume(volume, error)) from None
     if showing_changes():
         for note in plan.notes(seen, goal):
             host.log(f"{volume.name}: {note}", logger.warning)

@@ -127,7 +127,7 @@ def _compare(life: Life, found: Header, head: Head) -> None:
     backup = read_backup(life.records.open_header(head.context, head.path))
     if backup is None:
         raise NotAuthenticError(
-            f"{head.path} is not a LUKS header: restore it from version control"
+            f"the header backup {head.path} is not a LUKS header: restore it from version control"
         )
     known = pin_of(backup.metadata)
     known = replace(known, next_volume_key=known.next_volume_key or ANY_KEY)

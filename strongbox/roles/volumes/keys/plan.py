@@ -126,8 +126,9 @@ def _reach(seen: KeysSeen, purpose: Purpose, epoch: int) -> Step | None:
     if purpose is Purpose.RECOVERY and epoch not in seen.escrowed:
         if any(item.epoch == epoch for item in seen.staged(purpose)):
             raise OperatorError(
-                f"a recovery key of epoch {epoch} was announced, but is not in the key backups on "
-                "this machine: get them from the machine that created the key"
+                f"a recovery key of epoch {epoch} was announced in the LUKS header by an "
+                "unfinished key rotation, but is not in the key backups on this machine: get them "
+                "from the machine that created the key"
             )
         return Step(Change.ESCROW, Token(None, epoch, purpose=purpose))
     token = next((item for item in seen.staged(purpose) if item.epoch == epoch), None)
@@ -254,19 +255,22 @@ def notes(seen: KeysSeen, goal: Goal) -> list[str]:
     ]
 
 
-def check(requirements: tuple[str, ...], whole: bool) -> None:
-    """:raises OperatorError: when the header is damaged or a re-encryption was begun."""
+def check(requirements: tuple[str, ...], whole: bool, name: str = "HOST/VOLUME") -> None:
+    """
+    :param name: the volume, for the command in the error message.
+    :raises OperatorError: when the header is damaged or a re-encryption was begun.
+    """
     if not whole:
         raise OperatorError(
             "its LUKS header is damaged or missing: restore it with deploys/restore_header.py "
-            "before its keys are changed (a new volume is set up by deploys/site.py). The restore "
-            "needs --data volumes_restore=HOST/VOLUME"
+            f"--data volumes_restore={name} before its keys are changed (a new volume is set up by "
+            "deploys/site.py)"
         )
     if requirements:
         raise OperatorError(
             f"a re-encryption is unfinished ({', '.join(requirements)}): finish it with "
-            "deploys/reencrypt_volumes.py before its keys are changed. That needs --data "
-            "volumes_reencrypt_confirm=HOST/VOLUME"
+            f"deploys/reencrypt_volumes.py --data volumes_reencrypt_confirm={name} before its keys "
+            "are changed"
         )
 
 

@@ -52,7 +52,7 @@ def steps(volume: VolumeKeys, found: Header) -> list[str]:
 
 def _check(volume: VolumeKeys, found: Header, offline: bool = False) -> None:
     check_disk(volume, found)
-    plan.check((), found.whole)
+    plan.check((), found.whole, volume.name)
     if not found.holders and not offline:
         raise OperatorError(f"{volume.name} is not open: open it with deploys/unlock.py first")
 

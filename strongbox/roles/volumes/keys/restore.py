@@ -81,10 +81,10 @@ def _pinned_backup(volume: VolumeKeys, found: Header, records: Records) -> Head:
     newest, pin = trust.header_backups(volume, records)[0], trust.stored_pin(volume, found)
     if pin and not volume.confirmed and newest.sha256 not in pin.backed_up():
         raise trust.NotAuthenticError(
-            f"{newest.path} is not the header backup that the host has pinned, and restoring it "
-            "would bring back removed keys or add unknown ones: get the key backups from the "
-            "machine that changed the keys last. If the host was restored from a snapshot, add "
-            f"{trust.confirmation(volume)}"
+            f"{newest.path} is not the header backup that the host has pinned (recorded as "
+            "current), and restoring it would bring back removed keys or add unknown ones: get the "
+            "key backups from the machine that changed the keys last. If the host was restored "
+            f"from a snapshot, add {trust.confirmation(volume)}"
         )
     return newest
 
@@ -162,7 +162,7 @@ def _check(volume: VolumeKeys, found: Header, image: bytes) -> Copy:
         raise OperatorError(
             f"the header of {volume.device} was lost in the middle of a re-encryption, so its "
             "progress is unknown: recreate the volume and let Kafka refill it from the other "
-            "replicas"
+            'replicas (see "Replace a failed disk" in `strongbox help volumes`)'
         )
     if found.newest is not None and _keys(found.metadata) != _keys(backup.metadata):
         raise OperatorError(

@@ -34,6 +34,11 @@ def on_host(of: Any) -> Runner:
     return runner
 
 
+def with_volume(volume: VolumeKeys, error: Exception) -> str:
+    """Returns the error's message, prefixed with the volume's name unless it begins with that."""
+    return str(error) if str(error).startswith(volume.name) else f"{volume.name}: {error}"
+
+
 def _carry_out(state: Any, host: Any, volume: VolumeKeys, keys: VolumesHost, act: Act) -> bool:
     """For FunctionCommand: pyinfra passes the first two to functions whose arguments have these
     names, and takes False for a failure."""
@@ -45,7 +50,7 @@ def _carry_out(state: Any, host: Any, volume: VolumeKeys, keys: VolumesHost, act
         for line in act(Life(volume, on_host(host), keys.custody(), keys.records, warn)):
             host.log(f"{volume.name}: {line}")
     except ERRORS as error:
-        host.log(str(error), logger.error)
+        host.log(with_volume(volume, error), logger.error)
         return False
     return True
 

@@ -91,7 +91,7 @@ def _of_volume(volume: VolumeKeys, heads: list[Head]) -> list[Head]:
 
 def _planted(head: Head, why: str) -> RecordError:
     return RecordError(
-        f"{head.path} is not authentic: {why}. Find out who added it, then remove it"
+        f"key backup {head.path} is not authentic: {why}. Find out who added it, then remove it"
     )
 
 
@@ -99,7 +99,9 @@ def _check_epochs(heads: list[Head], pin: Pin) -> None:
     """The next epoch follows the highest one found, so a planted one must not use them up."""
     for head in heads:
         if head.epoch > max(_HIGHEST_EPOCH, pin.newest(head.context.purpose)):
-            raise _planted(head, "no volume reaches that epoch")
+            raise _planted(
+                head, "no volume reaches that epoch (the key generation number in the file's name)"
+            )
 
 
 def assess(volume: VolumeKeys, found: Header, records: Records) -> Trust:
@@ -193,9 +195,9 @@ def _assess_pinned(volume: VolumeKeys, found: Header, records: Records) -> Trust
     for head in (*recoveries, *(item for item in backups if item.sha256 != found.image)):
         if 0 < pin.newest(head.context.purpose) < head.epoch:
             raise NotAuthenticError(
-                f"{head.path} is not authentic: no run for {volume.name} wrote it, according to "
-                "the host. Find out who added the file, then remove it. If the host was restored "
-                "from a snapshot, its keys are retired ones: "
+                f"key backup {head.path} is not authentic: no run for {volume.name} wrote it, "
+                "according to the host. Find out who added the file, then remove it. If the host "
+                "was restored from a snapshot, its keys are retired ones: "
                 f"{_restore_command(volume)} {confirmation(volume)}"
             )
     _check_epochs([*recoveries, *backups], pin)

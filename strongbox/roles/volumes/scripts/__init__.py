@@ -75,6 +75,9 @@ def run(runner: Runner, script: Script) -> Sequence[str]:
     if result.status != 0:
         said = "; ".join(line.strip() for line in result.errors if line.strip())
         raise ScriptError(
-            said or f"{script.name} exited with status {result.status}", result.status
+            said
+            or f"{script.name} exited with status {result.status} on the host without an error "
+            "message: check dmesg and the journal there, then run again",
+            result.status,
         )
     return result.output

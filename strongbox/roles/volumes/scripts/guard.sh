@@ -57,7 +57,7 @@ opened() { # MAPPING
     return 1
 }
 
-[ $# -gt 0 ] || refuse "no folder was given"
+[ $# -gt 0 ] || refuse "no folder was given: pass the folders to check as arguments"
 [ -r "$declared" ] || refuse "$declared does not exist: run deploys/site.py"
 checked=
 for dir; do
@@ -70,38 +70,38 @@ for dir; do
             [ "${#mount}" -lt "${#wanted}" ] || { wanted=$mount; how=$kind; what=$id; } ;;
         esac
     done <"$declared"
-    [ -n "$wanted" ] || refuse "$dir is not on a declared volume: it would be unencrypted"
+    [ -n "$wanted" ] || refuse "$dir is not on a declared volume: it would be unencrypted; check volumes_layout"
     mounted=$(awk -v p="$wanted" '$5 == p { print $3 }' /proc/self/mountinfo | tail -n 1)
     if [ -z "$mounted" ]; then
-        [ "$how" = luks ] || refuse "$dir: the EBS volume $what is not mounted on $wanted"
+        [ "$how" = luks ] || refuse "$dir: the EBS volume $what is not mounted on $wanted: run deploys/site.py"
         ! opened "$what" ||
             refuse "$dir: /dev/mapper/$what is open but not mounted on $wanted: run deploys/unlock.py"
         refuse "$dir would be unencrypted: $what is closed; run deploys/unlock.py"
     fi
     [ -d "$here" ] || refuse "$dir does not exist: run deploys/site.py"
     # The file system that the folder is really in: nothing may be mounted over it.
-    number=$(stat -c %d -- "$here" 2>/dev/null) || refuse "$dir cannot be inspected: stat failed"
+    number=$(stat -c %d -- "$here" 2>/dev/null) || refuse "$dir cannot be inspected: stat failed; see dmesg"
     # As major(3) and minor(3). Before coreutils 9, stat has no format for them.
     number=$((number >> 8 & 0xfff)):$((number & 0xff | number >> 12 & 0xfff00))
-    [ "$number" = "$mounted" ] || refuse "$dir is on another file system ($number) than $wanted"
+    [ "$number" = "$mounted" ] || refuse "$dir is on another file system ($number) than $wanted: see findmnt -T $dir, and unmount that"
     # Nor below it, where what is written would lie in that other file system.
     below=$(awk -v p="$here/" 'index($5, p) == 1 { print $5; exit }' /proc/self/mountinfo)
     [ -z "$below" ] || refuse "$dir has another file system mounted below it, on $below: unmount that"
     sys=/sys/dev/block/$mounted
-    [ -d "$sys" ] || refuse "$dir: no block device was found for $wanted"
+    [ -d "$sys" ] || refuse "$dir: no block device was found for $wanted: see findmnt $wanted"
     sys=$(readlink -f -- "$sys")
     case $how in
         luks)
-            encrypted "$sys" || refuse "$dir: the device behind $wanted is not dm-crypt"
+            encrypted "$sys" || refuse "$dir: the device behind $wanted is not dm-crypt: unmount it, and run deploys/unlock.py"
             [ "$(cat "$sys/dm/name" 2>/dev/null)" = "$what" ] ||
-                refuse "$dir: a device other than /dev/mapper/$what is mounted on $wanted"
+                refuse "$dir: a device other than /dev/mapper/$what is mounted on $wanted: unmount it, and run deploys/unlock.py"
             [ "$mounted" = "$checked" ] || strong "$mounted" ||
                 refuse "$dir: /dev/mapper/$what does not encrypt with AES-256-XTS: see dmsetup table $what"
             checked=$mounted ;;
         ebs)
             encrypted "$sys" && strong "$mounted" && continue
             [ "$(serial "$sys")" = "$(printf %s "$what" | tr -d -)" ] ||
-                refuse "$dir: the disk behind $wanted is not the EBS volume $what"
+                refuse "$dir: the disk behind $wanted is not the EBS volume $what: check ebs_volume in volumes_layout"
             [ "$(stat -c %U "$verified" 2>/dev/null)" = root ] && grep -qs "^$what " "$verified" ||
                 refuse "$dir: the EBS volume $what is not verified as encrypted: run deploys/ebs.py" ;;
     esac
