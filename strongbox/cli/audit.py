@@ -104,7 +104,10 @@ def audit(
     is_last_day = since is None and not files
     start = _Moment().convert("1d", None, None) if is_last_day else since or 0
     if until is not None and until < start:
-        raise click.UsageError("--until is before --since, which is 1d by default on hosts")
+        raise click.UsageError(
+            "--until is before --since, which is 1d by default on hosts: give an earlier --since, "
+            "or a later --until"
+        )
     wanted = Wanted(who, what, start, until or Wanted.until, refused, changes)
     found, all_told = _told(
         files, inventory,
@@ -207,7 +210,7 @@ def check_(
     unknown = _unchecked(found, checkpoints)
     lines = [line for server in servers for line in records.checked(server)]
     strange = [
-        f"{name}: {item.strange:,} lines are not audit events"
+        f"{name}: {item.strange:,} lines are not audit events, and were not checked"
         for name, item in found.items()
         if item.strange
     ]
@@ -251,7 +254,7 @@ def _unchecked(found: Mapping[str, Checked], checkpoints: Checkpoints) -> list[s
     for name, item in found.items():
         lines += (_no_events(name, folder) for folder in item.empty)
         if not item.servers and not item.empty:
-            lines.append(f"{name}: no audit events found")
+            lines.append(f"{name}: no audit events found: see `strongbox help audit`")
         if any(server.is_reformatted and not server.is_intact for server in item.servers):
             lines.append(
                 f"{name}: the receiver has reformatted the events, so their hashes cannot be "
@@ -264,7 +267,14 @@ def _unchecked(found: Mapping[str, Checked], checkpoints: Checkpoints) -> list[s
             for server in item.servers
             if server.compared == BEGINS_AFTER
         )
-    return [*lines, *(f"{log}: has a checkpoint, but no events" for log in sorted(missing))]
+    return [
+        *lines,
+        *(
+            f"{log}: has a checkpoint, but no events: include its events in the check, or find out "
+            "who removed them"
+            for log in sorted(missing)
+        ),
+    ]
 
 
 def _told(

@@ -44,7 +44,9 @@ def ca_sign(inventory: str, yes: bool) -> None:
         for entry in sorted(item.signed.entries - entries.keys() if item.signed else ()):
             click.echo(f"  - {entry}")
     if not (yes or click.confirm("Sign these changes?")):
-        raise OneLine("nothing was signed")
+        raise OneLine(
+            "nothing was signed, as the changes were not confirmed: run again and answer y"
+        )
     for item, entries in due:
         item.write(entries, map(issuer.keyring.key, item.signers))
     click.echo(f"signed: commit {issuer.authorities.folder}")

@@ -87,9 +87,14 @@ def client(
       strongbox client -i inventories/prod.py billing --renew
     """
     if forget and renew:
-        raise click.UsageError("--forget and --renew exclude each other")
+        raise click.UsageError(
+            "--forget and --renew exclude each other: use --renew to replace the bundle, or "
+            "--forget to remove the client from the list of issued certificates"
+        )
     if operator and listener:
-        raise click.UsageError("operators connect to INTERNAL: leave --listener out")
+        raise click.UsageError(
+            "operators connect to INTERNAL: leave --listener out when you give --operator"
+        )
     cluster = declared(inventory)
     folder = cluster.authority_folder
     if forget:
@@ -160,7 +165,10 @@ def _login(
     found = next((item for item in settings.entrances[1:] if item.name == listener), None)
     if found is None:
         names = ", ".join(settings.listeners) or "which declares none"
-        raise OneLine(f"{listener} is not in kafka_listeners: {names}")
+        raise OneLine(
+            f"{listener} is not in kafka_listeners: {names}. Give --listener a listener that is "
+            "declared there, or leave it out for the CLIENT listener"
+        )
     if found.provider:
         return bearer(found, name)
     if not found.login:

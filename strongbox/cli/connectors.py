@@ -48,7 +48,9 @@ def connectors(inventory: str, as_json: bool, do: str | None, names: Sequence[st
     from strongbox.running import connectors as running
 
     if do and not names:
-        raise click.UsageError(f"name the connectors to {do}")
+        raise click.UsageError(
+            f"name the connectors to {do}: `strongbox connectors -i INVENTORY` lists them"
+        )
     if do:
         running.ask(inventory, do, names)
         click.echo(f"{do}: {', '.join(names)}")

@@ -126,7 +126,7 @@ def _show(history: History) -> None:
             )
             for item in history.failures
         ]  # fmt: skip
-        console.print(table(("check", "found", "passed again", "after", "hosts"), rows))
+        console.print(table(("check", "found", "fixed", "duration", "hosts"), rows))
     console.print(
         f"{history.cluster}, {history.begins} to {history.ends}, "
         f"{counted(len(history.shown), 'report')}: {history.headline}"

@@ -221,11 +221,13 @@ def disable(
     except ValueError as error:
         raise OneLine(f"{key}: {error}") from None
     if erase not in ("", key):
-        raise OneLine(f"--erase must repeat the key {key}")
+        raise OneLine(
+            f"--erase must repeat the key {key}, to confirm that its records become unreadable"
+        )
     if user := other_use(cluster, key):
         raise OneLine(
             f"{key} is also used by {user}: disabling it would prevent unlocking volumes, so "
-            "nothing was disabled"
+            "nothing was disabled. Use separate keys for volumes and messages"
         )
     _ask("message_disable", inventory, client, cluster.messages, key=key, version=version or 0,
          token_file=token_file, erase=bool(erase), dry=dry)  # fmt: skip
@@ -236,7 +238,7 @@ def _ask(
 ) -> NoReturn:
     # A default need not be a value that can be given.
     declared = settings.model_dump_json(exclude_defaults=True)
-    files = {client: f"strongbox client -i {inventory} --operator admin"}
+    files = {client: f"create it with `strongbox client -i {inventory} --operator admin`"}
     run_apart(module, files, declared=declared, client=str(client), **asked)
 
 

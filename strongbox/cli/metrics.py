@@ -46,7 +46,10 @@ def metrics(inventory: str, out: Path | None, location: str, renew: bool, forget
       strongbox metrics -i inventories/prod.py --location /etc/prometheus/payments
     """
     if forget and renew:
-        raise click.UsageError("--forget and --renew cannot be used together")
+        raise click.UsageError(
+            "--forget and --renew cannot be used together: use --renew to issue a new certificate "
+            "for Prometheus, or --forget to remove it from the list of issued certificates"
+        )
     cluster = declared(inventory)
     issuer = Issuer.of(cluster.shared.tls, cluster.name)
     record = (issuer.authorities.folder, "prometheus", True, identities.METRICS)

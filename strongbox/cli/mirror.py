@@ -110,7 +110,10 @@ def mirror(
         click.echo(line, err=True)
     location = location and client_bundle.place_of(out, location)
     if renew + left + resume > 1:
-        raise OneLine("--renew, --lag and --resume cannot be combined: use one at a time")
+        raise OneLine(
+            "--renew, --lag and --resume cannot be combined: use one at a time (--renew replaces "
+            "the bundles, --lag shows the lag, --resume sets MirrorMaker's offsets)"
+        )
     if left or resume:
         _ask(clusters, out, resume, _places(clusters, (inventory, other), out) if resume else {})
     lines: list[str] = []

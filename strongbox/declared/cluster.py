@@ -483,7 +483,8 @@ def _metadata(cluster: Cluster) -> list[str]:
     if cluster.zookeepers or cluster.controllers:
         return []
     return [
-        f"neither group {ZOOKEEPERS!r} nor {CONTROLLERS!r} has a host: brokers need one of them"
+        f"neither group {ZOOKEEPERS!r} nor {CONTROLLERS!r} has a host: brokers need one of them, "
+        "so add KRaft controllers or ZooKeeper servers to the inventory"
     ]
 
 

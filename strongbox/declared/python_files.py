@@ -31,7 +31,10 @@ def _open(file: str, **_: str) -> io.StringIO:
     try:
         return io.StringIO(decode(Path(file).read_bytes()))
     except OSError as error:
-        raise PyinfraError(f"{file}: {error.strerror}") from None
+        raise PyinfraError(
+            f"{file}: {error.strerror}: check that this inventory or group_data file exists and "
+            "is readable"
+        ) from None
     except ValueError as error:
         raise PyinfraError(f"{file} {error}") from None
 

@@ -61,7 +61,9 @@ def _rotate(here: HostSite, hosts: Fleet) -> None:
             controller.use_stores(here.controllers, plan.changed_by(Step.ISSUE))
             kafka.use_stores(here.brokers, plan.changed_by(Step.ISSUE))
             connect.use_stores(here.workers, plan.changed_by(Step.ISSUE))
-        barrier(name=f"barrier: {name} has its certificates", label=f"certificates of {name}")
+        barrier(
+            name=f"wait for all hosts: {name} has its certificates", label=f"certificates of {name}"
+        )
     rotation.advance(hosts, Step.ISSUE)
     rotation.write_trust(hosts, plan, Step.DROP)
     _all_use(here, hosts, plan, Step.DROP)

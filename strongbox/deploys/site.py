@@ -50,7 +50,7 @@ def site(cluster: Cluster | None = None) -> None:
     if here.key_service:
         boot.install(here.key_service)
     volumes.provision(here.volumes, here.all_volumes)
-    barrier(name="barrier: volumes are open", label="volumes are open")
+    barrier(name="wait for all hosts: volumes are unlocked", label="volumes are open")
     keys.complete(here.keys, being_set_up(here.volumes))
     make_folders(here.base)
     hardening.keep_private(here.hardening)
@@ -61,24 +61,27 @@ def site(cluster: Cluster | None = None) -> None:
     for part in host.loop(here.parts):  # type: ignore[no-untyped-call]
         part.install()
     hardening.record_software(here.hardening)
-    barrier(name="barrier: hosts are prepared", label="hosts are prepared")
+    barrier(name="wait for all hosts: hosts are prepared", label="hosts are prepared")
 
     distribute_stores(here.certificates)
     for part in host.loop(here.parts):  # type: ignore[no-untyped-call]
         part.start()
-    barrier(name="barrier: certificates are in place", label="certificates are in place")
+    barrier(name="wait for all hosts: certificates are in place", label="certificates are in place")
 
     if here.zookeeper:
         zookeeper.configure(here.zookeeper)
     if here.controller:
         controller.configure(here.controller)
     if here.ensemble:
-        barrier(name="barrier: ZooKeeper is configured", label="ZooKeeper is configured")
+        barrier(name="wait for all hosts: ZooKeeper is configured", label="ZooKeeper is configured")
         zookeeper.roll(
             here.ensemble, lambda: kafka.have_data(here.brokers), here.stores_due, here.differs
         )
     if here.controllers:
-        barrier(name="barrier: controllers are configured", label="controllers are configured")
+        barrier(
+            name="wait for all hosts: controllers are configured",
+            label="controllers are configured",
+        )
         controller.roll(here.controllers, lambda: kafka.have_data(here.brokers), here.stores_due)
     if here.idle:
         controller.dismiss(here.idle, lambda: kafka.are_configured(here.brokers))
@@ -88,14 +91,14 @@ def site(cluster: Cluster | None = None) -> None:
         kafka.configure(here.broker)
     if here.worker:
         connect.configure(here.worker)
-    barrier(name="barrier: Kafka is configured", label="Kafka is configured")
+    barrier(name="wait for all hosts: Kafka is configured", label="Kafka is configured")
     warn_of_locked_out(cluster)
     kafka.roll(here.brokers, here.stores_due, here.stores_usable)
     controller.settle_min_isr(here.controllers)
     kafka.set_passwords(here.brokers)
     if here.workers:
         allow("Connect's workers", of_workers(cluster), questions(cluster))
-        barrier(name="barrier: workers have their ACLs", label="workers have their ACLs")
+        barrier(name="wait for all hosts: workers have their ACLs", label="workers have their ACLs")
         connect.roll(here.workers, here.stores_due)
 
     if cluster.brokers:

@@ -26,7 +26,7 @@ def unlock() -> None:
     here = declared(begin(), host.name)
 
     volumes.unlock(here.volumes)
-    barrier(name="barrier: volumes are open", label="volumes are open")
+    barrier(name="wait for all hosts: volumes are unlocked", label="volumes are open")
     for of, hosts in ((zookeeper, here.ensemble), (controller, here.controllers)):
         if hosts:
             of.start_down(hosts, lambda: _brokers_have_data(here), here.was_closed)

@@ -36,7 +36,9 @@ def _ask(
         def ask(host: Any) -> T:
             answer = question(function, places[host.name], *arguments, blank=blank).of(host)
             if answer is None:
-                raise Unanswered("the host did not respond")
+                raise Unanswered(
+                    "the host did not respond: check that SSH and sudo work there, then run again"
+                )
             return answer
 
         answers, waiting = hosts.ask_all(places, ask), idle(hosts.cluster)

@@ -48,7 +48,10 @@ def parse_plan(text: str) -> list[Drift]:
             if item["hosts_with_change"]
         ]
     except (ValueError, KeyError, TypeError) as error:
-        raise DriftUnknown(f"pyinfra printed no complete plan ({type(error).__name__})") from None
+        raise DriftUnknown(
+            f"pyinfra printed no complete plan ({type(error).__name__}): run the deploy with "
+            "--dry to see why"
+        ) from None
 
 
 def detect(inventory: str, deploy: str, quiet: bool = False) -> list[Drift]:
@@ -76,7 +79,10 @@ def compare(inventory: str, deploy: str) -> tuple[list[Drift], str]:
     said = said.removeprefix(_FIRST)
     try:
         if code != 0:
-            raise DriftUnknown(f"the dry run failed with exit code {code}, see above")
+            raise DriftUnknown(
+                f"the dry run failed with exit code {code}, see above for the cause; fix that, "
+                "then run again"
+            )
         return parse_plan(plan), said
     except DriftUnknown:
         sys.stderr.write(said)

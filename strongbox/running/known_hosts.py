@@ -60,7 +60,10 @@ class _Known:
     def __eq__(self, shown: object) -> bool:
         for line in self._revoked:
             if line.key == shown:
-                raise SSHException(f"{line.where} revokes the key that the host presents")
+                raise SSHException(
+                    f"{line.where} revokes the key that the host presents: give the host a new "
+                    "SSH host key, and put that into known_hosts"
+                )
         return any(line.key == shown for line in self._accepted)
 
     __hash__ = None  # type: ignore[assignment]
@@ -122,7 +125,10 @@ def read(files: tuple[str, ...]) -> KnownHosts:
         except FileNotFoundError:
             continue
         except (OSError, ValueError) as error:
-            raise SSHException(f"{file}: {getattr(error, 'strerror', None) or error}") from None
+            raise SSHException(
+                f"{file}: {getattr(error, 'strerror', None) or error}; check that this "
+                "known_hosts file is a readable text file"
+            ) from None
         found += _lines(text, file)
     return KnownHosts(found, files)
 

@@ -12,6 +12,8 @@ _SHOWN = 3
 _LAST_WORDS = 10
 _INDENT = "    "
 _CAUSE = 300
+# How the name of a barrier begins; deploys of earlier releases use the second.
+_BARRIERS = ("wait for all hosts: ", "barrier: ")
 # The last line of systemctl, when a unit does not start.
 _WHERE_TO_LOOK = 'See "systemctl status '
 LOST = "its SSH connection was lost"
@@ -31,7 +33,7 @@ _ONCE = {
 
 def is_step(name: str) -> bool:
     """Barriers only make hosts wait for one another."""
-    return not name.startswith("barrier: ")
+    return not name.startswith(_BARRIERS)
 
 
 def in_order(names: Collection[str]) -> list[str]:

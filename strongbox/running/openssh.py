@@ -99,7 +99,9 @@ class Client(ssh_client.SSHClient):
                     )
                 except RecursionError:
                     raise SSHException(
-                        f"the SSH route to {hostname} could not be determined, as {reason}"
+                        f"the SSH route to {hostname} could not be determined, as {reason}: make "
+                        f"`ssh -G {hostname}` work on this machine, and check the SSH "
+                        "configuration for a ProxyJump loop"
                     ) from None
             name, port = said["hostname"], int(said["port"])
             config: dict[str, Any] = {"username": said["user"], "port": port}
@@ -135,7 +137,10 @@ class Client(ssh_client.SSHClient):
         try:
             return super()._key_from_filepath(*told)  # type: ignore[misc,no-any-return]
         except ValueError as error:  # a DSA key, which paramiko takes for one of RSA
-            raise SSHException(f"{told[0]}: {error}") from None
+            raise SSHException(
+                f"{told[0]}: {error}; this SSH private key cannot be used: use an Ed25519, ECDSA "
+                "or RSA key"
+            ) from None
 
 
 class _Agent(Agent):

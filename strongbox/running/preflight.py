@@ -129,10 +129,12 @@ def _check(state: Any) -> None:
     params = click.get_current_context().params
     for option, reason in (
         ("no_wait", "it exits with 0 even when every host failed"),
-        ("serial", "the deploys order hosts themselves and wait for each other at barriers"),
+        ("serial", "the deploys order hosts themselves and make them wait for each other"),
     ):
         if params.get(option):
-            raise PreflightError(f"--{option.replace('_', '-')} cannot be used here: {reason}")
+            raise PreflightError(
+                f"--{option.replace('_', '-')} cannot be used here: {reason}; leave it out"
+            )
     deploys = asked.deploys(params["operations"])
     if asked.named(params["operations"]) and len(params["operations"]) > 1:
         raise PreflightError(
@@ -144,7 +146,10 @@ def _check(state: Any) -> None:
                 f"deploys/{verdict}.py sets the exit code of the run: run it alone"
             )
     if _PROOF in deploys and params.get("dry"):
-        raise PreflightError("deploys/prove.py crashes brokers and has no dry run")
+        raise PreflightError(
+            "deploys/prove.py crashes brokers and has no dry run: leave out --dry, and run it "
+            "only in a lab or in staging"
+        )
     # Without -y pyinfra asks whether to go on without a host that failed. A single command can; in
     # a deploy the next barrier would not. A verification does, and tells it.
     if _VERIFICATION in deploys:

@@ -265,7 +265,8 @@ def check(cluster: Cluster, name: str, principal: str) -> None:
     ):
         raise RevokeError(
             "applications present no certificate (kafka_client_auth is none), so a leaked key "
-            "grants nothing, and denying a principal blocks nobody"
+            "grants nothing, and denying a principal blocks nobody: to authenticate applications, "
+            "set kafka_client_auth = 'required'"
         )
 
 

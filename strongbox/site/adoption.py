@@ -149,7 +149,8 @@ def standing(cluster: Cluster, back: bool) -> Standing:
             left = left_over(ask, seen)
         except FrameError as error:
             raise OperationError(
-                f"the partition assignment could not be read from the brokers: {error}"
+                f"the partition assignment could not be read from the brokers: {error}. Check "
+                "that the old and new brokers are running, then run again"
             ) from None
         have = {id_ for item in seen.partitions.values() for id_ in item.replicas}
         found = Standing(
@@ -249,7 +250,8 @@ def _lately(cluster: Cluster, name: str, question: str) -> dict[str, Any]:
         there = in_force(inventory.get_host(name), question)
     except Unanswered as error:
         raise OperationError(
-            f"{name}: the ACLs could not be read from any broker: {error}"
+            f"{name}: the ACLs could not be read from any broker: {error}. Check that the brokers "
+            "are running, then run again"
         ) from None
     rights, declared = {Acl(*it) for it in there["rights"]}, access_wanted(cluster)
     missing = refused([use for use in found if use.who != ANONYMOUS], rights)
@@ -293,7 +295,8 @@ def without(cluster: Cluster, broker: int) -> Wanted:
     if broker not in joined(cluster).brokers:
         raise OperationError(
             f"adopt_replace: kafka_joins has no broker {broker} (it has "
-            f"{', '.join(map(str, joined(cluster).brokers))}). Nothing was changed"
+            f"{', '.join(map(str, joined(cluster).brokers))}): give one of these IDs. Nothing was "
+            "changed"
         )
     return replace(_anywhere(cluster), off=[broker])
 
@@ -313,7 +316,8 @@ def gone(cluster: Cluster) -> Wanted:
         known = patiently(partial(registered, relay(name, question)), DIES_S)
     except FrameError as error:
         raise OperationError(
-            f"the registered brokers could not be read from the controllers: {error}"
+            f"the registered brokers could not be read from the controllers: {error}. Check that "
+            "the controllers are running, then run again"
         ) from None
     return replace(_anywhere(cluster), off=known - cluster.broker_names.keys())
 

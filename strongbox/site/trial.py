@@ -44,7 +44,7 @@ def try_new_host(here: HostSite) -> None:
     seen = observed(paths)
     if all(seen[path].kind is Kind.ABSENT for path in paths):
         tried(name="Host: try its programs", trials=list(trials(here)))
-    barrier(name="barrier: new hosts are tried", label="new hosts are tried")
+    barrier(name="wait for all hosts: new hosts are tested", label="new hosts are tried")
 
 
 @operation()

@@ -224,7 +224,7 @@ def test_a_missing_archive_and_a_missing_digest_are_told_before_connecting(
         f"@fake/kafka1, @fake/kafka3: kafka_archive: {inventory.archive} has no digest: give its "
         "SHA-512, or put kafka.tgz.sha512 beside it",
         f"@fake/kafka2: kafka_archive: {str(tmp_path)!r} is neither a SHA-512 (128 hex digits) "
-        "nor a file with one",
+        "nor a file with one: give the archive's SHA-512, or the path of its .sha512 file",
         "@fake/zk2: zookeeper_archive: /absent/zk.tgz does not exist on this machine: "
         "download it, or correct the path",
     ]

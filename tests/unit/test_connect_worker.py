@@ -101,7 +101,10 @@ def test_stores_are_opened_once_for_all_workers(asked, monkeypatch):
 def test_who_cannot_open_its_stores_knows_of_no_healthy_worker(asked):
     server, (keystore, *others) = asked
     said = worker.unwell([server], [f"{keystore}.gone", *others])
-    assert said == {server: f"openssl cannot read {keystore}.gone"}
+    assert said == {
+        server: f"openssl cannot read {keystore}.gone: the keystore is missing or damaged, or its "
+        "password is wrong; run deploys/site.py"
+    }
 
 
 @pytest.mark.parametrize(("status", "refused"), [(403, True), (200, False)])

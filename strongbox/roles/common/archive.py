@@ -189,7 +189,8 @@ def parse_sha512(text: str, where: str, name: str = "") -> str:
     digest = found[0] if found else re.sub(r"\s", "", text.partition(":")[2]).lower()
     if not _HEX.fullmatch(digest):
         raise ArchiveError(
-            f"{where}: no SHA-512 in it (128 hex digits, sha512sum's or Apache's .sha512 format)"
+            f"{where}: no SHA-512 in it (128 hex digits, sha512sum's or Apache's .sha512 format): "
+            "use the .sha512 file that is published with the archive"
         )
     return digest
 
@@ -234,11 +235,17 @@ def _digest(source: str, sha512: str | None) -> str:
         return sha512.strip().lower()
     file = Path(sha512)
     if not file.is_file():
-        raise ArchiveError(f"{sha512!r} is neither a SHA-512 (128 hex digits) nor a file with one")
+        raise ArchiveError(
+            f"{sha512!r} is neither a SHA-512 (128 hex digits) nor a file with one: give the "
+            "archive's SHA-512, or the path of its .sha512 file"
+        )
     try:
         text = decode(file.read_bytes(), "replace")
     except OSError as error:
-        raise ArchiveError(f"{file}: {error.strerror}") from None
+        raise ArchiveError(
+            f"{file}: {error.strerror}: make this checksum file readable, or give the SHA-512 "
+            "itself"
+        ) from None
     except ValueError as error:
         raise ArchiveError(f"{file} {error}") from None
     return parse_sha512(text, str(file), source.rpartition("/")[2])

@@ -205,7 +205,10 @@ def patiently(act: Callable[[], None]) -> None:
             return act()
         except OSError as error:
             if time.monotonic() > ends:
-                sys.exit(f"the controllers did not apply the change: {error}")
+                sys.exit(
+                    f"the controllers did not apply the change: {error}; check the active "
+                    "controller's server.log, then run again"
+                )
         time.sleep(_PAUSE_S)
 
 
@@ -234,7 +237,10 @@ def main(question: dict[str, Any], step: str) -> None:
         try:
             print(first_answer(question, identify)[0])
         except OSError as error:
-            sys.exit(f"no controller reports the cluster ID: {error}")
+            sys.exit(
+                f"no controller reports the cluster ID: {error}; check that the controllers are "
+                "running, then run again"
+            )
     elif step == "open":
         patiently(lambda: active_answer(question, open_))
     elif step.startswith("upgraded "):
@@ -255,7 +261,10 @@ def main(question: dict[str, Any], step: str) -> None:
         try:
             active_answer(question, partial(settle, step))
         except OSError as error:
-            sys.exit(f"could not set the cluster-wide {MIN_ISR} to {step}: {error}")
+            sys.exit(
+                f"could not set the cluster-wide {MIN_ISR} to {step}: {error}; check the active "
+                "controller's server.log, then run again"
+            )
 
 
 if __name__ == "__main__":

@@ -83,5 +83,8 @@ def cluster(ask: Ask) -> Metadata:
     if not known.brokers or (
         not known.partitions and on_disk(ask(describe_log_dirs(old=True)), old=True)
     ):
-        raise FrameError("the broker has not received the cluster's metadata yet")
+        raise FrameError(
+            "the broker has not received the cluster's metadata yet: wait until it has started, "
+            "then run again"
+        )
     return replace(known, partitions=used)

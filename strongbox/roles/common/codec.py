@@ -12,6 +12,7 @@ _NUMBERS = {
     for kind, letter in {"bool": "?", "int8": "b", "int16": "h", "uint16": "H", "int32": "i",
                          "int64": "q", "float64": "d"}.items()
 }  # fmt: skip
+_CHECK_PEER = "check that the address and port are those of the expected service"
 
 
 class FrameError(ValueError):
@@ -44,7 +45,9 @@ def _next_kind(words: Iterator[str]) -> Any:
             found[word[:-1]] = _next_kind(words)
         else:
             found = word
-    raise AssertionError("an array has no end")
+    raise AssertionError(
+        "an array has no end in a protocol schema, which is a bug in strongbox: report it"
+    )
 
 
 def packed(kind: Any, value: Any, flexible: bool = False) -> bytes:
@@ -111,12 +114,12 @@ class Reader:
 
     def end(self) -> None:
         if self._at < len(self._data):
-            raise FrameError("malformed response: it has trailing bytes")
+            raise FrameError(f"malformed response: it has trailing bytes; {_CHECK_PEER}")
 
     def _exactly(self, size: int) -> bytes:
         start, self._at = self._at, self._at + size
         if self._at > len(self._data):
-            raise FrameError("malformed response: it is truncated")
+            raise FrameError(f"malformed response: it is truncated; {_CHECK_PEER}")
         return self._data[start : self._at]
 
     def _number(self, number: str) -> Any:
@@ -125,7 +128,9 @@ class Reader:
     def _size(self, number: str, may_be_null: bool) -> int:
         size = self._varint() - 1 if self._flexible else int(self._number(number))
         if size < -may_be_null:
-            raise FrameError(f"malformed response: a field has the invalid length {size}")
+            raise FrameError(
+                f"malformed response: a field has the invalid length {size}; {_CHECK_PEER}"
+            )
         return size
 
     def _varint(self) -> int:

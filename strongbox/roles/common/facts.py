@@ -39,7 +39,10 @@ class Fact(FactBase[T | None], Generic[T]):
             return None if lines is None else self.read(lines)
         except ValueError as error:
             why = str(error).partition("\n")[0]
-            raise FactProcessError(f"unexpected output from the host: {why}") from None
+            raise FactProcessError(
+                f"unexpected output from the host: {why}; run again, and report it as a bug in "
+                "strongbox if it recurs"
+            ) from None
 
 
 def marked(lines: Iterable[str], mark: str) -> tuple[str, ...]:

@@ -112,7 +112,9 @@ def versions(ask: Ask) -> Versions:
     if error == _UNSUPPORTED:  # and the rest is in the first version's words
         return Versions()
     if error:
-        raise FrameError(f"Kafka answers with error {error}", error)
+        raise FrameError(
+            f"Kafka answers with error {error} to an ApiVersions request: see its server.log", error
+        )
     # What comes before this answer has no tags, whatever its version.
     reader = Reader(answer[6:], flexible=True)
     apis = reader.value(table(_VERSIONS.tells))["apis"]
@@ -405,7 +407,10 @@ def quorum(answer: bytes) -> SeenQuorum:
     topics = _DESCRIBE_QUORUM.read(answer)["topics"]
     found = [item for topic in topics for item in topic["partitions"]]
     if len(found) != 1:
-        raise FrameError("the response does not describe the metadata quorum")
+        raise FrameError(
+            "the response does not describe the metadata quorum: check that the KRaft controllers "
+            "are running, then run again"
+        )
     if problem := refusal(found[0]):
         raise problem
     voters, observers = (

@@ -66,7 +66,7 @@ def turn_by_turn(turns: Iterable[T], reached: Callable[[T], str]) -> Iterator[T]
     """
     for turn in host.loop(turns):  # type: ignore[no-untyped-call]
         yield turn
-        barrier(name=f"barrier: {reached(turn)}", label=reached(turn))
+        barrier(name=f"wait for all hosts: {reached(turn)}", label=reached(turn))
 
 
 def patiently(
@@ -319,7 +319,7 @@ class Lifecycle(Generic[Node, Seen]):
         """All at the same time, as nobody accepts anybody."""
         if host.name in hosts:
             restart_at_once(name=f"{self.title}: restart", service=self, node=hosts[host.name])
-        barrier(name=f"barrier: {self.title} is ready", label=f"{self.title} is ready")
+        barrier(name=f"wait for all hosts: {self.title} is ready", label=f"{self.title} is ready")
 
 
 @formerly(

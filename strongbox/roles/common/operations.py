@@ -419,7 +419,7 @@ def barrier(label: str) -> Commands:
     if state.is_executing and why:
         yield FunctionCommand(stop_run, (f"stopped before {label!r}: {why}",), {})
     else:
-        host.noop(f"barrier {label!r} open")
+        host.noop(f"all hosts have reached {label!r}")
 
 
 def once(key: str, compute: Callable[[], T]) -> T:

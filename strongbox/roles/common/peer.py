@@ -90,7 +90,10 @@ def _pem(store: str, password: str, *options: str) -> bytes:
     except subprocess.TimeoutExpired as error:
         raise OSError(str(error)) from None
     if said.returncode:
-        raise OSError(f"openssl cannot read {store}")
+        raise OSError(
+            f"openssl cannot read {store}: the keystore is missing or damaged, or its password is "
+            "wrong; run deploys/site.py"
+        )
     return said.stdout
 
 
@@ -124,6 +127,8 @@ def _exactly(connection: socket.socket, count: int) -> bytes:
     while len(received) < count:
         some = connection.recv(min(count - len(received), 1 << 20))
         if not some:
-            raise OSError("the server closed the connection in the middle of its response")
+            raise OSError(
+                "the server closed the connection in the middle of its response: see its log"
+            )
         received += some
     return bytes(received)

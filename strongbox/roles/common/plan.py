@@ -101,7 +101,10 @@ def plan_paths(
     for item in wanted:
         seen = observed.get(item.path)
         if seen is None:
-            raise PlanError(f"{item.path}: could not be read, so it is left unchanged")
+            raise PlanError(
+                f"{item.path}: could not be read, so it is left unchanged: check the path on the "
+                "host (sudo ls -ld), then run again"
+            )
         expected = Kind.FILE if isinstance(item, ManagedFile) else Kind.DIRECTORY
         if seen.kind is Kind.ABSENT:
             steps.append(Change(item, "create", write=True))

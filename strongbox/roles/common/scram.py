@@ -42,7 +42,10 @@ def log_in_as(ask: Ask, name: str, mechanism: str, password: str) -> None:
     said = AUTHENTICATE(ask, f"n,,{first}")["login"].decode(errors="replace")
     told = re.fullmatch(rf"r=({nonce}[^,]+),s=([^,]+),i=(\d+)(,.*)?", said)
     if not told or int(told[3]) < _LEAST:
-        raise FrameError("the broker's SCRAM challenge has the wrong nonce or too few iterations")
+        raise FrameError(
+            "the broker's SCRAM challenge has the wrong nonce or too few iterations: check that "
+            "the address is a broker of this cluster"
+        )
     digest = _hash(mechanism)
     key = salted(mechanism, password, base64.b64decode(told[2]), int(told[3]))
     last = f"c=biws,r={told[1]}"
@@ -52,7 +55,8 @@ def log_in_as(ask: Ask, name: str, mechanism: str, password: str) -> None:
     signed = AUTHENTICATE(ask, f"{last},p={proof}")["login"].partition(b",")[0]
     if not hmac.compare_digest(signed, b"v=" + base64.b64encode(server)):
         raise FrameError(
-            "the SCRAM server signature is wrong, so the server may not be a real broker"
+            "the SCRAM server signature is wrong, so the server may not be a real broker: check "
+            "that the address is a broker of this cluster"
         )
 
 

@@ -68,9 +68,11 @@ def argv(command: str | tuple[str, ...]) -> tuple[str, ...]:
     try:
         words = tuple(shlex.split(command)) if isinstance(command, str) else command
     except ValueError:
-        raise ValueError("has unbalanced quotes") from None
+        raise ValueError(
+            "has unbalanced quotes: close the quote, or write the command as a list of strings"
+        ) from None
     if not words or not words[0]:
-        raise ValueError("names no program")
+        raise ValueError("names no program: give the command that prints the secret")
     return words
 
 
@@ -105,11 +107,17 @@ def from_file(path: Path, what: str, *, regular: bool = False) -> bytes:
         finally:
             os.close(descriptor)
     except OSError as error:
-        raise SecretError(f"{what} file {path}: {error.strerror}") from None
+        raise SecretError(
+            f"{what} file {path}: {error.strerror}; check the path, and that this user can read "
+            "the file"
+        ) from None
     if len(data) > LONGEST:
-        raise SecretError(f"{what} file {path} is longer than {LONGEST} bytes")
+        raise SecretError(
+            f"{what} file {path} is longer than {LONGEST} bytes: check that it is the right file, "
+            "and holds only the secret"
+        )
     if not data.strip():
-        raise SecretError(f"{what} file {path} is empty")
+        raise SecretError(f"{what} file {path} is empty: write the secret into it")
     return data
 
 
@@ -142,13 +150,20 @@ def from_command(command: tuple[str, ...], what: str) -> bytes:
         )
     except subprocess.TimeoutExpired:
         raise SecretError(
-            f"{what} command {program!r} took longer than {_COMMAND_TIMEOUT} s"
+            f"{what} command {program!r} took longer than {_COMMAND_TIMEOUT} s: run it by hand, "
+            "and check whether it waits for a login or for input"
         ) from None
     except (OSError, ValueError) as error:
         reason = getattr(error, "strerror", None) or "cannot be run"
-        raise SecretError(f"{what} command {program!r}: {reason}") from None
+        raise SecretError(
+            f"{what} command {program!r}: {reason}; check that the program is installed, "
+            "executable and in PATH"
+        ) from None
     if result.returncode:
-        raise SecretError(f"{what} command {program!r} failed with exit code {result.returncode}")
+        raise SecretError(
+            f"{what} command {program!r} failed with exit code {result.returncode}: run it by "
+            "hand to see why, for example an expired login"
+        )
     return result.stdout
 
 
@@ -174,7 +189,12 @@ def text(
     except ValueError as error:
         raise SecretError(f"{what} {where} {error}") from None
     if not found:
-        raise SecretError(f"{what} {where} is empty")
+        raise SecretError(
+            f"{what} {where} is empty: it must {'print' if command else 'contain'} the secret"
+        )
     if word and not (found.isascii() and found.isprintable() and " " not in found):
-        raise SecretError(f"{what} {where} must be one word of printable ASCII")
+        raise SecretError(
+            f"{what} {where} must be one word of printable ASCII: remove everything but the "
+            "secret itself"
+        )
     return found

@@ -92,7 +92,7 @@ def _opened(channel: Callable[..., Any], *arguments: Any, **options: Any) -> Any
     try:
         return channel(*arguments, **options)
     except EOFError:
-        raise SSHException("the SSH connection was closed") from None
+        raise SSHException("the SSH connection was closed by the host or the network") from None
 
 
 def options() -> RunOptions:

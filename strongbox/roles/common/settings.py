@@ -47,7 +47,10 @@ class SettingsError(OperatorError, ValueError):
 
 def _hostname(value: str) -> str:
     if not HOSTNAME.fullmatch(value):
-        raise ValueError(f"{value!r} is not a host name (lower-case letters, digits, '-' and '.')")
+        raise ValueError(
+            f"{value!r} is not a host name (lower-case letters, digits, '-' and '.'): use a DNS "
+            "name such as kafka1.example.com"
+        )
     return value
 
 
@@ -73,7 +76,8 @@ def _address(value: str) -> str:
 def absolute(value: str) -> str:
     if not re.fullmatch(r"/[A-Za-z0-9._/-]*[A-Za-z0-9._-]", value) or ".." in value.split("/"):
         raise ValueError(
-            f"{value!r} is not an absolute path made of letters, digits, '.', '_', '-'"
+            f"{value!r} is not an absolute path made of letters, digits, '.', '_', '-': use one "
+            "such as /srv/strongbox"
         )
     return value
 

@@ -82,5 +82,8 @@ def _read(answer: bytes, fields: str) -> Any:
     found = None if error else reader.value(table(fields))
     reader.end()
     if error not in (0, _NO_NODE):
-        raise FrameError(f"ZooKeeper answers with error {error}")
+        raise FrameError(
+            f"ZooKeeper answers with error {error} (a KeeperException code): see the ZooKeeper "
+            "server's log"
+        )
     return found

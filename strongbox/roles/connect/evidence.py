@@ -23,7 +23,10 @@ def let_in(server: str, asks: str, identity: Sequence[str]) -> list[str]:
     except Untold as error:
         raise CouldNotLook(str(error)) from None
     if refused is None:
-        raise CouldNotLook(f"{asks} could not probe the REST API")
+        raise CouldNotLook(
+            f"{asks} could not probe the REST API of the Kafka Connect worker {server}: check "
+            f"that {asks} is reachable over SSH, then run again"
+        )
     if refused:
         return []
     return [

@@ -38,7 +38,10 @@ _REFUSED = (
 def _checked(values: dict[str, str]) -> dict[str, str]:
     for key, value in values.items():
         if not re.fullmatch(r"[a-z][A-Za-z0-9._-]*", key):
-            raise ValueError(f"{key[:60]!r} is not a valid worker property name")
+            raise ValueError(
+                f"{key[:60]!r} is not a valid worker property name: write it as Kafka documents "
+                "it, such as offset.flush.interval.ms"
+            )
         kafka_configs.refuse(key, _REFUSED)
         kafka_configs.check_text(key, value)
     return values

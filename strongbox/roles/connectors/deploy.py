@@ -41,7 +41,7 @@ def declare(workers: Mapping[str, Question], group: str, read: Callable[[], Decl
     if host.name in workers:
         folder = workers[host.name].secrets
         secrets(name="Connectors: secrets", folder=folder, group=group, declared=declared)
-    barrier(name="barrier: secrets are in place", label="secrets are in place")
+    barrier(name="wait for all hosts: secrets are in place", label="secrets are in place")
     if host.name == first:
         # Only now, so that no key is on record that a refused or killed run took with it.
         recorded_keys(name="Connectors: signing keys", declared=declared)
@@ -51,7 +51,7 @@ def declare(workers: Mapping[str, Question], group: str, read: Callable[[], Decl
             declared=declared,
             found=found,
         )
-    barrier(name="barrier: connectors run", label="connectors run")
+    barrier(name="wait for all hosts: connectors run", label="connectors run")
     if host.name in workers:
         old_secrets(
             name="Connectors: remove old secrets", folder=folder, group=group,

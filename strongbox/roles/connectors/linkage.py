@@ -43,7 +43,10 @@ def missing_classes(plugin: str, is_jar: bool, kafka: str) -> list[str]:
                 wanted.update(_references(jar.read(name)))
         return sorted(wanted - own - _classes(kafka))
     except (OSError, EOFError, tarfile.TarError, zipfile.BadZipFile, zlib.error) as error:
-        raise ValueError(f"cannot be read ({error})") from None
+        raise ValueError(
+            f"cannot be read ({error}): download the plugin's archive and Kafka's again, as one "
+            "may be damaged"
+        ) from None
 
 
 @cache

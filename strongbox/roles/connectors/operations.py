@@ -75,7 +75,8 @@ def _asked(name: str, command: str, **sent: object) -> dict[str, Any]:
         return ask_program(inventory.get_host(name), command, json.dumps(sent))
     except Unanswered as error:
         raise OperationError(
-            f"{name}: the connectors' secrets could not be read: {error}"
+            f"{name}: the connectors' secrets could not be read: {error}. Fix that on the worker, "
+            "and run again"
         ) from None
 
 

@@ -45,12 +45,15 @@ _FILES = re.compile(r"org\.apache\.kafka\.connect\.file\..*")
 def _check_name(name: str) -> None:
     """Refuse a property that no connector may set, whether in 'settings' or in 'secrets'."""
     if not _SETTING.fullmatch(name):
-        raise ValueError(f"{name[:60]!r} is not a valid connector property name")
+        raise ValueError(
+            f"{name[:60]!r} is not a valid connector property name: write it as the connector "
+            "documents it, such as tasks.max"
+        )
     kafka_configs.refuse(name, _REFUSED)
     if (found := _OVERRIDE.fullmatch(name)) and found[2] not in OF_CLIENTS:
         raise ValueError(
             f"{name} is refused: a connector may override only these client properties: "
-            f"{', '.join(OF_CLIENTS)}"
+            f"{', '.join(OF_CLIENTS)}; remove it"
         )
 
 
@@ -107,7 +110,10 @@ class SecretFrom(Settings):
             else secret_source.from_file(Path(self.file), what)
         )
         if not data.strip():
-            raise SecretError(f"{what} command {self.command[0]!r} printed nothing")
+            raise SecretError(
+                f"{what} command {self.command[0]!r} printed nothing: run it by hand, and check "
+                "that it prints the secret to standard output"
+            )
         return Secret(_as_saved_text(data) or data.decode(errors="surrogateescape"))
 
 
@@ -228,7 +234,10 @@ class Connector(Settings):
 def _copied(topics: tuple[str, ...]) -> tuple[str, ...]:
     for topic in topics:
         if not re.fullmatch(r"[A-Za-z0-9._-]{1,249}\*?", topic):
-            raise ValueError(f"{topic[:80]!r} is not a topic name, or a prefix followed by '*'")
+            raise ValueError(
+                f"{topic[:80]!r} is not a topic name, or a prefix followed by '*': write it as "
+                "orders or orders.*"
+            )
     return topics
 
 
@@ -324,7 +333,10 @@ class ConnectorsSettings(RoleSettings):
     def _agree(self) -> Self:
         for name, item in self.connectors.items():
             if item.plugin and item.plugin not in self.plugins:
-                raise ValueError(f"connectors: {name}: connect_plugins has no {item.plugin[:60]!r}")
+                raise ValueError(
+                    f"connectors: {name}: connect_plugins has no {item.plugin[:60]!r}: declare "
+                    "that plugin there, or correct the connector's 'plugin'"
+                )
         names = [*self.connectors, *chain(*map(names_of_mirror, self.mirrors))]
         for name in names:
             if names.count(name) > 1:

@@ -54,7 +54,10 @@ def let_vote(
         )
     if quorum:
         voters_may_change(name="Kafka controller: enable the dynamic quorum", quorum=quorum)
-    barrier(name="barrier: the quorum accepts new voters", label="the quorum accepts new voters")
+    barrier(
+        name="wait for all hosts: the quorum accepts new voters",
+        label="the quorum accepts new voters",
+    )
 
 
 def take_votes(
@@ -72,7 +75,7 @@ def take_votes(
             old=old,
             of_ours=of_ours,
         )
-    barrier(name="barrier: voters are removed", label="voters are removed")
+    barrier(name="wait for all hosts: voters are removed", label="voters are removed")
 
 
 @formerly("controllers", "brokers_have_data", "stores_due", "differs")
@@ -125,7 +128,7 @@ def dismiss(controllers: Controllers, brokers_tell: Callable[[], bool] = lambda:
     ):
         if node := controllers.get(host.name):
             step(name=f"Kafka controller: {name}", node=node)
-        barrier(name=f"barrier: {done}", label=done)
+        barrier(name=f"wait for all hosts: {done}", label=done)
 
 
 def restart_of_active(controllers: Controllers) -> Callable[[], Commands] | None:

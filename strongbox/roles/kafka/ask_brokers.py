@@ -60,7 +60,10 @@ def informed(question: dict[str, Any]) -> dict[str, Any]:
         if servers := [server for server in question["servers"] if server in follow]:
             return question | {"servers": servers}
         time.sleep(_PAUSE_S)
-    raise OSError("no reachable broker has caught up with the metadata log")
+    raise OSError(
+        "no reachable broker has caught up with the metadata log: check that the brokers are "
+        "running and reach the controllers, then run again"
+    )
 
 
 def describe(ask: Ask) -> dict[str, Any]:

@@ -79,8 +79,8 @@ def _refuse_what_does_not_start(seen: SeenBroker, node: BrokerHost) -> None:
     if why := known(recall(trial.question(node)), "the result of Kafka's configuration test"):
         raise OperationError(
             f"{host.name}: Kafka would not start with the declared kafka_config and "
-            f"kafka_jvm_options: {why}\n"
-            "    Nothing was changed."
+            f"kafka_jvm_options: {why}\n    Correct that setting, then run again. Nothing was "
+            "changed."
         )
 
 

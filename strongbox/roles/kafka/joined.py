@@ -16,7 +16,10 @@ _SERVER = r"(\d+@)?(\[[0-9a-fA-F:.]+\]|[\w.-]+):\d{1,5}"
 
 def _servers(value: str) -> str:
     if not re.fullmatch(rf"({_SERVER},)*{_SERVER}(/[\w./-]*)?|", value):
-        raise ValueError(f"{value[:80]!r} is not a comma-separated list of HOST:PORT")
+        raise ValueError(
+            f"{value[:80]!r} is not a comma-separated list of HOST:PORT: copy it as `strongbox "
+            "adopt` prints it"
+        )
     return value
 
 
@@ -71,7 +74,10 @@ class Joined(Settings):
                 "needs either 'zookeeper' or 'controllers': copy it as `strongbox adopt` prints it"
             )
         if bool(self.protocol) != bool(self.zookeeper):
-            raise ValueError("'protocol' is required with 'zookeeper', and not allowed without it")
+            raise ValueError(
+                "'protocol' is required with 'zookeeper', and not allowed without it: copy "
+                "kafka_joins as `strongbox adopt` prints it"
+            )
         return self
 
     def __hash__(self) -> int:

@@ -38,7 +38,10 @@ def _issuer(value: str) -> str:
 
 def _word(value: str) -> str:
     if not _WORD.fullmatch(value):
-        raise ValueError(f"{value[:80]!r} is not one word of letters, digits and ._~/:@+-")
+        raise ValueError(
+            f"{value[:80]!r} is not one word of letters, digits and ._~/:@+-: copy the value from "
+            "the identity provider, without spaces or quotes"
+        )
     return value
 
 

@@ -109,7 +109,7 @@ def _super_users(values: tuple[str, ...]) -> tuple[str, ...]:
         if not re.fullmatch(r"[A-Za-z0-9._-]+@operators", value):
             raise ValueError(
                 f"{value[:60]!r} is not NAME@operators: only the principals of operator "
-                "certificates can be super users"
+                "certificates can be super users, such as alice@operators"
             )
     return values
 
@@ -207,7 +207,10 @@ class AddedListener(Settings):
         for name, item in self.applications.items():
             if bool(item.value) != (self.auth == "oidc") or bool(item.subject) == bool(item.value):
                 what = "its token's claim" if self.auth == "oidc" else "its certificate's subject"
-                raise ValueError(f"applications: {name} needs {what}, and nothing else")
+                key = "value" if self.auth == "oidc" else "subject"
+                raise ValueError(
+                    f"applications: {name} needs {what}, and nothing else: set only '{key}' for it"
+                )
         return self
 
     @model_validator(mode="after")
@@ -218,7 +221,9 @@ class AddedListener(Settings):
                 "to the file with that CA's certificates"
             )
         if self.issuers and self.auth != "certificate":
-            raise ValueError("'issuers' requires auth 'certificate'")
+            raise ValueError(
+                "'issuers' requires auth 'certificate': set 'auth' to that, or remove 'issuers'"
+            )
         check_names(self.applications, "applications")
         owners: dict[str, str] = {}
         for name, item in self.applications.items():
@@ -383,7 +388,10 @@ class KafkaSettings(ServiceSettings):
     @model_validator(mode="after")
     def _agree(self) -> Self:
         if self.internal_port == self.client_port:
-            raise ValueError("kafka_internal_port and kafka_client_port must differ")
+            raise ValueError(
+                "kafka_internal_port and kafka_client_port must differ: give each listener its "
+                "own port"
+            )
         ports = {self.internal_port: "INTERNAL", self.client_port: "CLIENT"}
         for name, item in self.listeners.items():
             if not re.fullmatch(r"[A-Z][A-Z0-9]{0,30}", name) or name in _RESERVED:

@@ -47,7 +47,9 @@ def copy_anew(
             before=told(seen).epoch,
             timeout_s=timeout_s,
         )
-    barrier(name="barrier: ZooKeeper has all metadata", label="ZooKeeper has all metadata")
+    barrier(
+        name="wait for all hosts: ZooKeeper has all metadata", label="ZooKeeper has all metadata"
+    )
 
 
 def leave(ensemble: Ensemble | None) -> None:
@@ -57,7 +59,9 @@ def leave(ensemble: Ensemble | None) -> None:
     """
     if ensemble:
         left_to_brokers(name="ZooKeeper: remove the migration state", ensemble=ensemble)
-    barrier(name="barrier: a broker is the controller", label="a broker is the controller")
+    barrier(
+        name="wait for all hosts: a broker is the controller", label="a broker is the controller"
+    )
 
 
 def prove(asks: bool, standing: Callable[[], Standing], timeout_s: float) -> None:
@@ -68,4 +72,4 @@ def prove(asks: bool, standing: Callable[[], Standing], timeout_s: float) -> Non
             standing=standing,
             timeout_s=timeout_s,
         )
-    barrier(name="barrier: the phase is complete", label="the phase is complete")
+    barrier(name="wait for all hosts: the phase is complete", label="the phase is complete")

@@ -194,7 +194,10 @@ def look(relay: Relay) -> Seen:
     disks = {id_: there[server] for id_, server in addresses.items()}
     sizes = largest(folder.partitions for some in disks.values() for folder in some)
     if sizes and not known.partitions:
-        raise FrameError(f"{controller} has not received the partitions' metadata yet")
+        raise FrameError(
+            f"{controller} has not received the partitions' metadata yet: wait until it has "
+            "started, then run again"
+        )
     partitions, leaders, tries = {}, {}, {}
     for item in known.partitions:
         if item.topic.startswith(TRIED):

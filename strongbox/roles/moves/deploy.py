@@ -19,7 +19,10 @@ def reach(wanted: Wanted, questions: Mapping[str, str]) -> None:
             ask=relay(asking, questions[asking]),
             wanted=wanted,
         )
-    barrier(name="barrier: all brokers reach each other", label="all brokers reach each other")
+    barrier(
+        name="wait for all hosts: all brokers reach each other",
+        label="all brokers reach each other",
+    )
 
 
 def forget(wanted: Wanted, questions: Mapping[str, str]) -> None:
@@ -55,9 +58,11 @@ def move(wanted: Wanted, questions: Mapping[str, str], cancel: bool = False) -> 
             moved(name="Kafka: reassign partitions", ask=ask, wanted=wanted)
     if cancel or not leave:
         return
-    barrier(name="barrier: partitions have moved", label="partitions have moved")
+    barrier(name="wait for all hosts: partitions have moved", label="partitions have moved")
     if host.name in leave:
         stopped(name="Kafka: stop drained brokers", unit="kafka")
-    barrier(name="barrier: drained brokers are stopped", label="drained brokers are stopped")
+    barrier(
+        name="wait for all hosts: drained brokers are stopped", label="drained brokers are stopped"
+    )
     if host.name == asking:
         forgotten(name="Kafka: unregister removed brokers", ask=ask, wanted=wanted)

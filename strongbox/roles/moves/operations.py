@@ -71,7 +71,8 @@ def moved(ask: Relay, wanted: Wanted) -> Commands:
         found = work.patiently(partial(outlook.outlook, ask, wanted), work.DIES_S)
     except FrameError as error:
         raise OperationError(
-            f"the brokers could not report the partition assignment: {error}"
+            f"the brokers could not report the partition assignment: {error}. Check that the "
+            "brokers are running, then run again"
         ) from None
     if refused := outlook.problems(found):
         raise OperationError("\n    ".join([*refused, "Nothing was changed."]))

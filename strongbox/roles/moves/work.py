@@ -162,7 +162,8 @@ def _arrive(relay: Relay, found: Outlook) -> Iterator[str]:
                 went_on = time.monotonic()
             elif left and time.monotonic() > went_on + _PATIENCE_S:
                 raise FrameError(
-                    f"{few(sorted(left))}: the broker stopped copying to another disk: see its log"
+                    f"{few(sorted(left))}: the broker stopped copying to another disk: see its "
+                    "log (server.log), check that disk for errors and free space, and run again"
                 )
             if left and time.monotonic() > told_at + _TELL_S:
                 told_at = time.monotonic()

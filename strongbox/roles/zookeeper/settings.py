@@ -96,7 +96,7 @@ class ZookeeperSettings(ServiceSettings):
         if len(set(ports)) < len(ports):
             raise ValueError(
                 "zookeeper_client_port, zookeeper_quorum_port and zookeeper_election_port must "
-                "differ"
+                "differ: give each its own port"
             )
         return self
 

@@ -41,7 +41,8 @@ class Caller:
             text = response.read().decode(errors="replace")
         except HTTPException as error:
             raise OSError(
-                f"{server} sent an incomplete or invalid response: {type(error).__name__}"
+                f"{server} sent an incomplete or invalid response: {type(error).__name__}; check "
+                "that worker (sudo systemctl status kafka-connect)"
             ) from None
         finally:
             connection.close()

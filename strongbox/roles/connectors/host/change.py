@@ -171,7 +171,7 @@ def change(rest: Rest, wanted: Wanted, holder: str = "") -> None:
         if time.monotonic() > ends:
             sys.exit(
                 f"{', '.join(late)}: the connector or a task is not running after {_STARTS_S:.0f} "
-                "seconds"
+                "seconds: `strongbox connectors -i INVENTORY` shows its state"
             )
         time.sleep(_PAUSE_S)
 
