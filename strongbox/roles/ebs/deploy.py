@@ -79,7 +79,7 @@ def _require(hosts: Hosts) -> None:
 def _settle_key(hosts: Hosts) -> None:
     if host.name == _first(hosts):
         settled_key(name="EBS: KMS key", hosts=hosts)
-    barrier(name="barrier: the KMS key is there", label="the KMS key is there")
+    barrier(name="wait for all hosts: the KMS key is there", label="the KMS key is there")
 
 
 def _first(hosts: Hosts) -> str:

@@ -170,13 +170,15 @@ def announce(fleet: Fleet, foreseen: Outlook) -> None:
     names = sorted(foreseen.announces)
     sign_ca_directory(fleet.hosts[host.name])
     once_for_all(fleet, "TLS: create new CAs", announce_authorities, names)
-    barrier(name="barrier: CAs are created", label="CAs are created")
+    barrier(name="wait for all hosts: CAs are created", label="CAs are created")
 
 
 def write_trust(fleet: Fleet, foreseen: Outlook, step: Step) -> None:
     """Truststores get whom they lack, and lose whom nobody needs."""
     _write(fleet, foreseen, step, f"truststores ({step})")
-    barrier(name=f"barrier: truststores are written ({step})", label=f"truststores ({step})")
+    barrier(
+        name=f"wait for all hosts: truststores are written ({step})", label=f"truststores ({step})"
+    )
 
 
 def issue(fleet: Fleet, foreseen: Outlook) -> None:
@@ -199,7 +201,7 @@ def _write(fleet: Fleet, foreseen: Outlook, step: Step, what: str) -> None:
 def advance(fleet: Fleet, after: Step) -> None:
     """Called when all hosts use what is on their disks: authorities reach their next stage."""
     once_for_all(fleet, f"TLS: advance the CA rotation ({after})", advance_authorities)
-    barrier(name=f"barrier: {after} is complete", label=f"{after} is complete")
+    barrier(name=f"wait for all hosts: {after} is complete", label=f"{after} is complete")
 
 
 def finish(fleet: Fleet) -> None:

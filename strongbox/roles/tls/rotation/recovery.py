@@ -92,7 +92,7 @@ def write_stores(fleet: Fleet) -> None:
     certificates = fleet.hosts[host.name]
     sign_ca_directory(certificates)
     once_for_all(fleet, "TLS: replace expired CAs", replace_expired)
-    barrier(name="barrier: CAs are valid", label="CAs are valid")
+    barrier(name="wait for all hosts: CAs are valid", label="CAs are valid")
     # What deploys/site.py has not made yet has no folder.
     there = found(certificates).stores
     stores = {
@@ -107,4 +107,4 @@ def write_stores(fleet: Fleet) -> None:
         read=lambda: decided(certificates, look(certificates)),
         foreseen=True,
     )
-    barrier(name="barrier: certificates are in place", label="certificates are in place")
+    barrier(name="wait for all hosts: certificates are in place", label="certificates are in place")

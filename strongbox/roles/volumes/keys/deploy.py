@@ -66,7 +66,7 @@ def rotate(hosts: Hosts) -> None:
                     keys=mine,
                     rotate=_ROTATED[mine.settings.rotate],
                 )
-        barrier(name=f"barrier: keys of {name} are rotated", label=f"keys of {name}")
+        barrier(name=f"wait for all hosts: keys of {name} are rotated", label=f"keys of {name}")
 
 
 def reencrypt(hosts: Hosts) -> None:
