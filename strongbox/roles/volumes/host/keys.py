@@ -275,7 +275,9 @@ def restore(device: str, digest: str, uuid: str, action: str, sha256: str = "") 
         image = b""
     if hashlib.sha256(image).hexdigest() != sha256:
         disk.refuse("the header backup was truncated in transit; nothing was changed: run again")
-    with tempfile.NamedTemporaryFile(dir="/run") as file:
+    # With SELinux, cryptsetup may read files in its own runtime directory only.
+    folder = "/run/cryptsetup" if os.path.isdir("/run/cryptsetup") else "/run"
+    with tempfile.NamedTemporaryFile(dir=folder) as file:
         file.write(image)
         file.flush()
         words = ("luksHeaderRestore", "--batch-mode", "--header-backup-file", file.name, disk.path)
