@@ -290,7 +290,7 @@ def test_java_s_properties_are_read_as_java_does(bundle, change, said):
         (written("localhost:1", "ssl://localhost", LIBRDKAFKA), ""),
         (
             written("localhost:1", "sasl_ssl://localhost", LIBRDKAFKA),
-            "is not for security.protocol",
+            "does not match security.protocol",
         ),
         (saved(LIBRDKAFKA, "utf-8-sig"), "byte-order mark save it again without one"),
         (written("=ssl", " ssl", LIBRDKAFKA), "has no '=' in line 4"),

@@ -303,7 +303,7 @@ def test_what_cannot_be_used_is_refused_and_the_store_stays(fault):
     decision = decide(IN_USE, wanted(make(ASKED), ASKED), NOW)
     assert decision.refused and not decision.writes and not decision.request
     assert reason in decision.waits
-    assert "kafka1.crt is not used" in decision.waits and "have ca/payments" in decision.waits
+    assert "kafka1.crt is not used" in decision.waits and "matches ca/payments" in decision.waits
     assert "\n" not in decision.waits
 
 

@@ -211,7 +211,7 @@ def problems(found: Outlook) -> list[str]:
     wanted, seen = found.wanted, found.seen
     off = {*wanted.off}
     if down := wanted.names.keys() - seen.addresses.keys() - off:
-        start, give_up = "start it (deploys/unlock.py)", "name it in --data move_off=HOST"
+        start, give_up = "start it (deploys/unlock.py)", "decommission it with --data move_off=HOST"
         if wanted.old:
             give_up = "remove it from the inventory"
         if old := down & {*wanted.old}:

@@ -139,9 +139,10 @@ def _check(ask: Ask, wanted: Wanted, moving: Mapping[Name, Sequence[int]]) -> No
     known = metadata(ask(describe_cluster(sorted({name.topic for name in moving}))))
     come = {id_ for some in moving.values() for id_ in some}
     if gone := come - known.brokers.keys() - {*wanted.off}:
+        if_lost = ". If the broker is lost, --data move_off=HOST decommissions it"
         raise FrameError(
-            f"{wanted.called(gone)} stopped while it was receiving partitions: start "
-            f"it{'' if wanted.old else ', or name it in --data move_off=HOST,'} and run again"
+            f"{wanted.called(gone)} stopped while it was receiving partitions: start it and run "
+            f"again{'' if wanted.old else if_lost}"
         )
     there = {Name(item.topic, item.number) for item in known.partitions if item.leader < 0}
     if lost := sorted(there & moving.keys()):
@@ -207,7 +208,8 @@ def cancel(relay: Relay) -> Iterator[str]:
         if some := under_way(ask)[0]:
             brokers.reassign(ask, dict.fromkeys(some))
             raise FrameError(
-                "Kafka has not cancelled the reassignments after several minutes: check its logs"
+                "Kafka has not cancelled the reassignments after several minutes: check the active "
+                "controller's log, then run again"
             )
         # A copy for another disk ends when its partition is sent to where it is.
         brokers.to_disks(relay, now, {

@@ -294,7 +294,8 @@ def servers(settings: Mapping[str, str]) -> list[str]:
     for item in re.split(r"[\s,;]+" if java else r"[\s,]+", settings.get("bootstrap.servers", "")):
         kind, _, name = item.rpartition("://")
         if kind and not java and kind.upper() != protocol.upper():
-            raise Problem(f"{item} is not for security.protocol {protocol}", f"write {name}")
+            what = f"{item} in bootstrap.servers does not match security.protocol {protocol}"
+            raise Problem(what, f"write {name}")
         if name:
             found.append(name if java or re.search(r":\d+$", name) else f"{name}:9092")
     return found

@@ -205,6 +205,7 @@ def given(folder: Path, principal: str, listener: str | None) -> list[Identity]:
     if not found:
         commands = " and ".join(f"`{identity.command}`" for identity in own)
         raise IdentityError(
-            f"{principal} has no bundle for {listener or 'CLIENT'}; {commands} renews what it has"
+            f"{principal} has no bundle for {listener or 'CLIENT'}: to renew its bundles for "
+            f"other listeners, run {commands}"
         )
     return found

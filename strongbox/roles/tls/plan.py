@@ -151,7 +151,10 @@ def _from_outside(decision: Decision, external: External, now: datetime.datetime
     how = f"put the certificate and any intermediate CA certificates into {answer}, then run again"
     waits = f"{request} waits for its signature: have it signed, {how}"
     if fault:
-        waits = f"{answer} is not used, as {fault}: have {request} signed as requested, {how}"
+        waits = (
+            f"{answer} is not used, as {fault}. Replace it with a certificate that matches "
+            f"{request}, followed by any intermediate CA certificates, then run again"
+        )
     return replace(decision, waits=waits, refused=bool(fault))
 
 

@@ -76,7 +76,9 @@ def _check_audience(found: object, audience: str) -> None:
             raise Problem(what, f"{_ASK_OPERATOR} to check `audience` of the listener's provider")
     elif audience not in (found if isinstance(found, list) else [found]):
         what = f"its tokens are for {found or 'nobody'}, but brokers expect the audience {audience}"
-        raise Problem(what, f"have the provider name {audience} in `aud`, or set the scope for it")
+        raise Problem(
+            what, f"{_ASK_ADMINISTRATOR} to add it to `aud`, or request a scope that does"
+        )
 
 
 def _check_times(claims: Mapping[str, Any]) -> None:

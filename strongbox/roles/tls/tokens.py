@@ -127,7 +127,9 @@ def claims_of(token: str) -> dict[str, Any]:
         return _json_object(base64.urlsafe_b64decode(body + "=="))
     except (IndexError, ValueError):
         what = "the provider issues tokens that are not JWTs, which brokers cannot read"
-        raise Problem(what, "configure it to issue JWTs, or set the `scope` that does") from None
+        raise Problem(
+            what, "configure it to issue JWTs, or request a scope for which it does"
+        ) from None
 
 
 def wanted_in(text: str) -> tuple[str, str, str, list[str]] | None:

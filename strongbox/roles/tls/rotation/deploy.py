@@ -117,7 +117,7 @@ def _refuse_unknown_generation(confirmed: str, authorities: Authorities) -> None
     if confirmed and confirmed not in known:
         raise CertificateError(
             f"rotate_siem_trusts: the CA {confirmed} does not exist; the newest is {known[-1]}: "
-            "run without this setting, and the run names the file that the SIEM must trust. "
+            "run without this setting to see which CA file the SIEM must trust. "
             "Nothing was changed on any host"
         )
 
