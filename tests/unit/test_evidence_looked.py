@@ -87,8 +87,8 @@ def test_a_host_that_is_lost_ends_neither_a_proof_nor_a_verification(monkeypatch
         monkeypatch.setattr(module, "inventory", lost)
     broker = Crashing(gate=lambda: None, ready="true", timeout_s=1, forbidden=())
     assert proof._crashed("kafka1", broker) == (
-        "a test could not be run: the host is no longer reachable: SSH session not active"
-        "; correct that on kafka1, then run again"
+        "could not run the broker's out-of-memory test on kafka1: the host is no longer reachable: "
+        "SSH session not active; see `journalctl -u kafka` there, then run again"
     )
     deploy._tell(declared(metrics="/x"), [], NOW)
 

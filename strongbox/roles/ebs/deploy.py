@@ -126,9 +126,10 @@ def _order(
         step = next_step(found) if found else None
         if step is not None and name not in services:
             raise EbsRefusal(
-                f"{hosts[name].place(volume)}: only brokers' volumes can be re-encrypted: stop "
-                "the service, remove the strongbox tags from its volume, and run deploys/ebs.py "
-                f"and site.py with --limit {name}; the node then restores its data from the others"
+                f"{hosts[name].place(volume)}: only brokers' volumes can be re-encrypted. To "
+                "replace this one with an empty volume, stop the service, remove the strongbox "
+                f"tags from its volume, and run deploys/ebs.py and site.py with --limit {name}; "
+                "the node then restores its data from the others"
             )
         return step
 

@@ -85,7 +85,7 @@ def plan_key(
     if settings.kms_key and named is not None and named.arn != settings.kms_key:
         raise EbsRefusal(
             f"ebs_kms_key: {alias} refers to {named.arn}, but {settings.kms_key} is declared: "
-            "correct one of them"
+            "set ebs_kms_key to the alias's key, or point the alias at the declared key"
         )
     if len(seen.orphans) > 1:
         raise EbsRefusal(
@@ -179,8 +179,8 @@ def plan_volume(
         )
     if instance.state not in ("running", "stopped", "stopping", "pending"):
         raise EbsRefusal(
-            f"{place.host}: ebs_instance: {instance.id} is {instance.state}: start it, or remove "
-            "the host from the inventory"
+            f"{place.host}: ebs_instance: {instance.id} is {instance.state}: set ebs_instance to "
+            "the instance that replaces it, or remove the host from the inventory"
         )
     if not tagged:
         return None
@@ -194,7 +194,7 @@ def plan_volume(
         raise EbsRefusal(
             f"{place}: {_ids(tagged)} is marked as replaced but its replacement no longer exists: "
             "set its tag strongbox:state to current to use it, or remove its strongbox tags to "
-            "get a new volume"
+            "get a new, empty volume"
         )
     if reason := disk_problem(place, settings.volumes[place.volume], key, instance, disk):
         raise EbsRefusal(reason)

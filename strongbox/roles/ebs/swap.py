@@ -104,10 +104,9 @@ def swap(
         if present is not None and present.id != source:
             raise EbsRefusal(
                 f"{place}: {new.id} is a copy of {source or 'nothing'}, and {present.id} is the "
-                "current volume: remove the strongbox tags from the one that is not needed. Keep "
-                "the volume with the broker's current data (`lsblk -o NAME,SERIAL,MOUNTPOINT` on "
-                "the host shows which is mounted), and delete every tag that starts with "
-                "strongbox: from the other"
+                "current volume: keep the one with the broker's current data (`lsblk -o "
+                "NAME,SERIAL,MOUNTPOINT` on the host shows which is mounted), and remove every tag "
+                "that starts with strongbox: from the other"
             )
     old = next((disk for disk in tagged if disk.id == source), None)
     sealed = plain = None

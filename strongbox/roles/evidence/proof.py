@@ -37,6 +37,16 @@ _FOLDERS = (
     "/var/log", "/var/tmp", "/tmp", "/var/lib/systemd/coredump", "/var/crash",  # noqa: S108
     "/root", "/home", "/run", "/dev/shm",  # noqa: S108
 )  # fmt: skip
+# Where to look when a step fails.
+_BROKER_LOG = "see `journalctl -u kafka` there"
+_RAW_SOCKETS = "check that root may open raw sockets there"
+# What each mode of the probe does, and where to look when it fails.
+_MODES = {
+    "network": ("capture network traffic", _RAW_SOCKETS),
+    "trace": ("test ptrace attach to the broker", "check that python3 runs there as root"),
+    "files": ("search the journal and files for canary messages", "see `journalctl -e` there"),
+    "disks": ("search the raw disks for canary messages", "see `dmesg` there for disk errors"),
+}
 
 NETWORK = Check(
     "proof.network",
@@ -84,19 +94,22 @@ class Crashing:
     leads: Callable[[], bool] = lambda: False
 
 
-def run(of: str, script: str, stdin: str = "") -> list[str]:
-    """What a script prints on a host, which it runs on as root; nothing of it is shown."""
+def run(of: str, step: str, script: str, stdin: str = "", hint: str = _BROKER_LOG) -> list[str]:
+    """What a script prints on a host, which it runs on as root; nothing of it is shown.
+
+    :param step: what the script does, to follow "could not" in an error.
+    :param hint: where to look when it fails.
+    """
     try:
         return run_hidden(inventory.get_host(of), script, stdin).splitlines()
     except Unanswered as error:
-        raise CouldNotLook(
-            f"a test could not be run: {error}; correct that on {of}, then run again"
-        ) from None
+        raise CouldNotLook(f"could not {step} on {of}: {error}; {hint}, then run again") from None
 
 
 def _probe(of: str, mode: str, question: Mapping[str, Any], canary: str) -> dict[str, Any]:
     words = ["python3", "-I", "-c", _PROGRAM, mode, json.dumps(question)]
-    return dict(json.loads(run(of, shlex.join(words), canary)[-1]))
+    step, hint = _MODES[mode]
+    return dict(json.loads(run(of, step, shlex.join(words), canary, hint)[-1]))
 
 
 def prove(hosts: Mapping[str, Expected], brokers: Mapping[str, Crashing]) -> list[Answer]:
@@ -120,7 +133,11 @@ def prove(hosts: Mapping[str, Expected], brokers: Mapping[str, Crashing]) -> lis
     finally:
         # A topic that is left costs little, and must not hide what was found.
         with suppress(CouldNotLook):
-            run(first, f"kafka-cli topics --delete --if-exists --topic {topic}")
+            run(
+                first,
+                "delete the canary topic",
+                f"kafka-cli topics --delete --if-exists --topic {topic}",
+            )
 
 
 def _prove(
@@ -167,27 +184,38 @@ def _listen(hosts: Mapping[str, Expected], first: str, topic: str, canary: str) 
     def listen(name: str) -> dict[str, Any]:
         try:
             return _probe(name, "network", question, canary)
+        except CouldNotLook as error:
+            return {"error": str(error)}
         except Exception as error:
             # Whatever ended the capture, it is told with the others'.
-            return {"error": str(error) or type(error).__name__}
+            why = str(error) or type(error).__name__
+            return {"error": f"could not capture network traffic on {name}: {why}; run again"}
 
     listening = {name: gevent.spawn(listen, name) for name in hosts}
+    wait = f"for i in $(seq 300); do test -e {ready} && exit; sleep 0.2; done; exit 1"
     for name in hosts:
         try:
-            run(name, f"for i in $(seq 300); do test -e {ready} && exit; sleep 0.2; done; exit 1")
+            run(name, "start the packet capture within 60 s", wait, hint=_RAW_SOCKETS)
         except CouldNotLook as error:
             said = listening[name].value or {}
-            raise CouldNotLook(
-                f"{name} could not start the packet capture: {said.get('error', error)}; check "
-                "that root may open raw sockets there, then run again"
-            ) from None
+            raise CouldNotLook(str(said.get("error", error))) from None
     copies = min(3, sum(item.broker is not None for item in hosts.values()))
-    run(first, f"kafka-cli topics --create --if-not-exists --topic {topic} --partitions 3 "
-               f"--replication-factor {copies}")  # fmt: skip
+    run(
+        first,
+        f"create the canary topic {topic}",
+        f"kafka-cli topics --create --if-not-exists --topic {topic} --partitions 3 "
+        f"--replication-factor {copies}",
+    )
     messages = "".join(f"{canary} {number}\n" for number in range(_MESSAGES))
-    run(first, f"kafka-cli console-producer --topic {topic}", messages)
+    run(
+        first,
+        "produce the canary messages",
+        f"kafka-cli console-producer --topic {topic}",
+        messages,
+    )
     read = run(
         first,
+        "consume the canary messages",
         f"kafka-cli console-consumer --topic {topic} --from-beginning --max-messages {_MESSAGES} "
         f"--timeout-ms {_READ_S * 1000} 2>/dev/null",
     )
@@ -204,7 +232,12 @@ def _listen(hosts: Mapping[str, Expected], first: str, topic: str, canary: str) 
             "import socket,sys; socket.socket(socket.AF_INET, socket.SOCK_DGRAM)"
             ".sendto(sys.argv[1].encode(), (sys.argv[2], 9))"
         )
-        run(other, shlex.join(["python3", "-I", "-c", say, last, hosts[name].hostname]))
+        run(
+            other,
+            f"send the UDP packet that ends {name}'s capture",
+            shlex.join(["python3", "-I", "-c", say, last, hosts[name].hostname]),
+            hint=f"check that {hosts[name].hostname} resolves there and UDP port 9 is allowed",
+        )
     return {name: greenlet.get() for name, greenlet in listening.items()}
 
 
@@ -222,7 +255,7 @@ def _heard(said: Mapping[str, Any]) -> Judgement:
 
 
 def _traced(name: str, user: str) -> Judgement:
-    (pid,) = run(name, "systemctl show -P MainPID kafka")
+    (pid,) = run(name, "read the broker's process ID", "systemctl show -P MainPID kafka")
     if not int(pid):
         raise CouldNotLook(f"the broker is not running on {name}: start it, then run again")
     said = _probe(name, "trace", {"pid": int(pid), "users": ["nobody", user]}, "")
@@ -256,17 +289,22 @@ def _crashed(name: str, broker: Crashing) -> str:
         f"end=$(({UPTIME} + {broker.timeout_s})); until {broker.ready}; do "
         f"[ {UPTIME} -lt $end ] || exit 1; sleep 1; done"
     )
+    rejoin = f"get the broker back in sync within {broker.timeout_s} s"
     try:
         broker.gate()
-        (status,) = run(name, _OUT_OF_MEMORY)
-        run(name, f"systemctl reset-failed kafka; systemctl restart kafka; {back}")
+        (status,) = run(name, "run the broker's out-of-memory test", _OUT_OF_MEMORY)
+        run(
+            name,
+            f"{rejoin} after the out-of-memory test",
+            f"systemctl reset-failed kafka; systemctl restart kafka; {back}",
+        )
         if status != "3":
             return (
                 f"the broker did not run out of memory, but exited with {status}: see journalctl "
                 "-u kafka"
             )
         broker.gate()
-        run(name, f"{_CRASH}; sleep 1; {back}")
+        run(name, f"{rejoin} after the crash test", f"{_CRASH}; sleep 1; {back}")
     except (CouldNotLook, PyinfraError) as error:
         return str(error)
     return ""

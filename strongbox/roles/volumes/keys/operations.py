@@ -53,8 +53,8 @@ def _header(volume: VolumeKeys, looked: Looked) -> Header:
     found = looked.of(volume.volume)
     if found.unknown:
         raise refuse(
-            f"the header of {volume.name} could not be read: {found.unknown[0]}; correct that on "
-            "the host, then run again"
+            f"the LUKS header of {volume.name} could not be read: {found.unknown[0]}; check "
+            f"{volume.device} on the host with `cryptsetup luksDump`, then run again"
         )
     return found.header
 

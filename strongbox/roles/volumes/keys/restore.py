@@ -42,7 +42,8 @@ def decide(volume: VolumeKeys, found: Header, records: Records) -> Remedy:
     if found.signature not in ("", "crypto_LUKS"):
         raise OperatorError(
             f"{volume.device} holds {found.signature} now, so no header is restored over it: "
-            "inspect the disk; if nothing on it is needed, remove its signature with wipefs"
+            "inspect the disk; if nothing on it is needed, remove its signature with wipefs, "
+            "which makes that data inaccessible"
         )
     is_authentic = _is_authentic(volume, found, records)
     if found.requirements and is_authentic:
@@ -111,7 +112,8 @@ def restore(life: Life) -> tuple[Remedy, str]:
     slot = _opened(life, found) if found.whole else None
     if slot is None:
         raise OperatorError(
-            f"after {action.value!r} no machine key opens {volume.device}"
+            f"the LUKS header of {volume.device} was "
+            f"{'repaired' if action is Remedy.REPAIR else 'restored'}, but no machine key opens it"
             + (
                 "; run again to restore it from the backup"
                 if action is Remedy.REPAIR
@@ -144,7 +146,8 @@ def _pin_for(life: Life, found: Header, backup: Copy, head: Head) -> Pin:
             check_not_replaced(pin, former)
     except HeaderMismatchError as error:
         raise trust.NotAuthenticError(
-            f"{head.path} is not restored, as {error}: get the right backup from version control"
+            f"refusing to restore the header backup {head.path}, as {error}: get the right backup "
+            "from version control"
         ) from None
     kept = (*former.of(Purpose.RECOVERY), *former.of(BACKUP))
     return pin.adding(Pinned(BACKUP, head.epoch, "", head.sha256), *kept)

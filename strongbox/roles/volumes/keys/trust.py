@@ -197,7 +197,8 @@ def _assess_pinned(volume: VolumeKeys, found: Header, records: Records) -> Trust
             raise NotAuthenticError(
                 f"key backup {head.path} is not authentic: no run for {volume.name} wrote it, "
                 "according to the host. Find out who added the file, then remove it. If the host "
-                "was restored from a snapshot, its keys are retired ones: "
+                "was restored from a snapshot, it has retired keys; restore the newest header "
+                "instead: "
                 f"{_restore_command(volume)} {confirmation(volume)}"
             )
     _check_epochs([*recoveries, *backups], pin)
