@@ -124,8 +124,8 @@ def revoke(inventory: str, name: str, operator: bool, dry: bool, lift: bool) -> 
         done = revoke.revoke(inventory, name, operator, dry)
     except OSError as error:
         raise OneLine(
-            "the principal is denied, but is still in the list of issued certificates: "
-            f"{error.strerror}; make the CA directory writable, then run the same command again"
+            f"the revocation of {name} did not finish, so it may still have access: {error}; "
+            "correct that, then run the same command again"
         ) from None
     said = "would be denied" if dry else "is denied"
     scope = "everything"

@@ -207,7 +207,7 @@ def _recorded(folder: Path, name: str, operator: bool, listener: str = "") -> Id
         (identity,) = identities.given(folder, identities.principal(name, operator), listener)
         return identity
     except IdentityError as error:
-        raise OneLine(f"{error}. For a new or forgotten client, leave out --renew") from None
+        raise OneLine(f"{error} (for a new or forgotten client, leave out --renew)") from None
 
 
 def _forget(

@@ -98,7 +98,9 @@ def show_manual(words: Sequence[str], searches: bool) -> None:
         _list(pages, examples)
     elif searches:
         if not (found := _search(pages, words)):
-            raise OneLine(f"no page mentions {' and '.join(words)}: `strongbox help` lists them")
+            raise OneLine(
+                f"no page mentions {' and '.join(words)}: `strongbox help` lists all pages"
+            )
         click.echo(found)
     elif name in pages:
         click.echo_via_pager(_text(pages[name]))

@@ -74,8 +74,8 @@ def revoke(inventory: str, name: str, operator: bool, dry: bool) -> Revoked:
         }
         if principal.lower() in people:
             raise RevokeError(
-                f"{principal} is the login bundle of all users in that domain: revoke ADDRESS "
-                "instead"
+                f"{principal} is the login bundle of all users in that domain: revoke one user by "
+                f"e-mail address instead, such as anna@{principal.lower()}"
             )
         declared = hosts.cluster.shared.access.rights
         known = hosts.cluster.kafka.entrances if hosts.cluster.kafka else ()
@@ -112,7 +112,15 @@ def revoke(inventory: str, name: str, operator: bool, dry: bool) -> Revoked:
             raise RevokeError("\n".join([said, *still_open]))
     if not dry:
         # No authority's replacement shall wait for it.
-        identities.forget(folder, name, operator)
+        try:
+            identities.forget(folder, name, operator)
+        except OSError as error:
+            unless = " unless it is a super user" if unchecked else ""
+            raise RevokeError(
+                f"{principal} is already locked out by DENY ACLs{unless}, but CA rotations still "
+                f"wait for it, as {error.filename} could not be removed: {error.strerror}; make "
+                "its directory writable, then run the same command again"
+            ) from None
     return Revoked(
         principal,
         before,
@@ -138,7 +146,8 @@ def lift(inventory: str, name: str, operator: bool, dry: bool) -> tuple[str, boo
         lifted = denied - declared_revocations(hosts.cluster).declared
         if not lifted:
             raise RevokeError(
-                f"access_acls denies {principal} everything: remove its may_not entries first"
+                f"the revocation cannot be lifted while access_acls denies {principal} everything: "
+                "remove its may_not entries first"
             )
         listed = principal in revocations.load(folder).principals
         broker, found = from_any(hosts, "no broker answered, so nothing was lifted")
@@ -209,7 +218,9 @@ def _change(hosts: Hosts, broker: str, wanted: Wanted) -> None:
     try:
         hosts.ask(broker, lambda host: run_hidden(host, change, wanted.sent()))
     except Unanswered as reason:
-        raise RevokeError(f"{broker}: {reason}; run this again") from None
+        raise RevokeError(
+            f"{broker}: the DENY ACLs could not be changed: {reason}; run this again"
+        ) from None
 
 
 def _check_servers(hosts: Hosts, principal: str, dry: bool) -> list[str]:

@@ -236,7 +236,7 @@ def test_one_with_a_company_s_certificate_is_revoked(recorded, revoke):
         (
             "example.com",
             1,
-            "example.com is the login bundle of all users in that domain: revoke ADDRESS",
+            "example.com is the login bundle of all users in that domain: revoke one user by",
         ),
         ("anna@example.org", 1, "anna@example.org is not in the list of issued certificates"),
     ],

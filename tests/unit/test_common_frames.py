@@ -150,6 +150,20 @@ def read(name, answer):
             raise
 
 
+@pytest.mark.parametrize(
+    ("code", "said", "meaning"),
+    [
+        (31, None, "CLUSTER_AUTHORIZATION_FAILED"),
+        (40, "too large", "INVALID_CONFIG: too large"),
+        (999, "new", "new"),
+        (999, None, "see the error codes at https://kafka.apache.org/protocol"),
+    ],
+)
+def test_an_error_code_is_explained(code, said, meaning):
+    error = frames.refusal({"error": code, "said": said})
+    assert str(error) == f"Kafka answers with error {code} ({meaning})"
+
+
 def test_every_answer_was_recorded():
     assert {name for of in RECORDED.values() for name in of} == READ.keys()
 

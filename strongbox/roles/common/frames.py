@@ -34,6 +34,22 @@ _ANY = 1
 _SET, _DELETE = 0, 1
 # Fields that many answers have: for how long Kafka takes no more requests, and why it refuses.
 DELAY, ERROR = "delay_ms:int32", "error:int16 said:string?"
+# Kafka's names of the errors that administrative requests commonly get.
+_ERRORS = {
+    -1: "UNKNOWN_SERVER_ERROR", 3: "UNKNOWN_TOPIC_OR_PARTITION", 5: "LEADER_NOT_AVAILABLE",
+    6: "NOT_LEADER_OR_FOLLOWER", 7: "REQUEST_TIMED_OUT", 8: "BROKER_NOT_AVAILABLE",
+    17: "INVALID_TOPIC_EXCEPTION", 29: "TOPIC_AUTHORIZATION_FAILED",
+    30: "GROUP_AUTHORIZATION_FAILED", 31: "CLUSTER_AUTHORIZATION_FAILED",
+    33: "UNSUPPORTED_SASL_MECHANISM", 34: "ILLEGAL_SASL_STATE", 35: "UNSUPPORTED_VERSION",
+    36: "TOPIC_ALREADY_EXISTS", 37: "INVALID_PARTITIONS", 38: "INVALID_REPLICATION_FACTOR",
+    39: "INVALID_REPLICA_ASSIGNMENT", 40: "INVALID_CONFIG", 41: "NOT_CONTROLLER",
+    42: "INVALID_REQUEST", 44: "POLICY_VIOLATION", 54: "SECURITY_DISABLED",
+    56: "KAFKA_STORAGE_ERROR", 57: "LOG_DIR_NOT_FOUND", 58: "SASL_AUTHENTICATION_FAILED",
+    60: "REASSIGNMENT_IN_PROGRESS", 73: "TOPIC_DELETION_DISABLED",
+    89: "THROTTLING_QUOTA_EXCEEDED", 91: "RESOURCE_NOT_FOUND", 93: "UNACCEPTABLE_CREDENTIAL",
+    95: "INVALID_UPDATE_VERSION", 96: "FEATURE_UPDATE_FAILED", 126: "DUPLICATE_VOTER",
+    127: "VOTER_NOT_FOUND",
+}  # fmt: skip
 Ask = Callable[[bytes], bytes]  # sends a frame and returns its answer
 
 
@@ -81,7 +97,14 @@ def refusal(found: Mapping[str, Any], of: str = "") -> FrameError | None:
     :param found: fields of an answer, or of a part of it.
     """
     code, said = found.get("error"), found.get("said")
-    return FrameError(f"Kafka answers with error {code}{of} ({said})", code) if code else None
+    return FrameError(error_text(code, said, of), code) if code else None
+
+
+def error_text(code: int, said: str | None = None, of: str = "") -> str:
+    """Describe an error code by its name and by Kafka's message, which many responses lack."""
+    meaning = ": ".join(filter(None, [_ERRORS.get(code), said]))
+    meaning = meaning or "see the error codes at https://kafka.apache.org/protocol"
+    return f"Kafka answers with error {code}{of} ({meaning})"
 
 
 _VERSIONS = Api(
@@ -112,9 +135,8 @@ def versions(ask: Ask) -> Versions:
     if error == _UNSUPPORTED:  # and the rest is in the first version's words
         return Versions()
     if error:
-        raise FrameError(
-            f"Kafka answers with error {error} to an ApiVersions request: see its server.log", error
-        )
+        said = error_text(error, of=" to an ApiVersions request")
+        raise FrameError(f"{said}: see its server.log", error)
     # What comes before this answer has no tags, whatever its version.
     reader = Reader(answer[6:], flexible=True)
     apis = reader.value(table(_VERSIONS.tells))["apis"]

@@ -115,7 +115,8 @@ def dismiss(controllers: Controllers, brokers_tell: Callable[[], bool] = lambda:
             f"{', '.join(kept)}: these controllers have data, and no host has a configuration that "
             "shows whether ZooKeeper has all metadata too: if the migration to KRaft was "
             "finalised, remove the group zookeepers from the inventory; if not, empty the "
-            "controllers' data folders. Nothing was changed"
+            "controllers' data folders (after a finalised migration, that would destroy the "
+            "cluster's metadata). Nothing was changed"
         )
     if left := [name for name, item in seen.items() if is_there(item) and not in_run(name)]:
         raise OperationError(
