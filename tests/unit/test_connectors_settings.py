@@ -69,7 +69,7 @@ def declared(**more):
             {"settings": {"producer.override.ssl.keystore.location": "/a"}},
             "only these client properties",
         ),
-        ({"settings": {"topic": "${dir:/etc:shadow}"}}, "refers to a secret"),
+        ({"settings": {"topic": "${dir:/etc:shadow}"}}, "has a config provider reference"),
         ({"encrypted": True, "settings": {"value.converter": "a.B"}}, "together with 'encrypted'"),
         ({"secrets": {"source.cluster.sasl.jaas.config": {"file": "a"}}}, "run any code"),
         ({"secrets": {"connector.class": {"file": "a"}}}, "set 'class'"),

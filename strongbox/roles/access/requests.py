@@ -21,6 +21,7 @@ from strongbox.roles.common.frames import (
     Api,
     Ask,
     alter_configs,
+    error_text,
 )
 
 _TIMEOUT_MS = 20_000
@@ -54,7 +55,7 @@ class RefusedChange(NamedTuple):
     said: str
 
     def __str__(self) -> str:
-        return f"{self.item}: {self.said or f'Kafka answers with error {self.code}'}"
+        return f"{self.item}: {self.said or error_text(self.code)}"
 
 
 class Step(NamedTuple):

@@ -47,7 +47,7 @@ def _check_name(name: str) -> None:
     if not _SETTING.fullmatch(name):
         raise ValueError(
             f"{name[:60]!r} is not a valid connector property name: write it as the connector "
-            "documents it, such as tasks.max"
+            "documents it, such as topic.prefix"
         )
     kafka_configs.refuse(name, _REFUSED)
     if (found := _OVERRIDE.fullmatch(name)) and found[2] not in OF_CLIENTS:
@@ -61,7 +61,11 @@ def _settings(values: dict[str, str]) -> dict[str, str]:
     for name, value in values.items():
         _check_name(name)
         if _REFERENCE.search(value):
-            raise ValueError(f"{name} refers to a secret: name its file or command in 'secrets'")
+            raise ValueError(
+                f"{name} has a config provider reference (${{…:…}}), which is not allowed in "
+                "'settings': write a plain value itself; for a secret, move the property to "
+                "'secrets' and name its file or command there"
+            )
         if embeds_secret(value):
             raise ValueError(
                 f"{name} contains a secret, which is not allowed in 'settings': put the whole "
