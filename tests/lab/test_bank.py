@@ -1,0 +1,177 @@
+"""A bank's set-up as a whole, on Kafka 4.4: an external CA in OpenBao, an OIDC listener, two
+Connect workers with Debezium and a sink, and the audit log in rsyslog.
+
+The tests are steps in the life of one cluster, and run in this order.
+"""
+
+from __future__ import annotations
+
+import json
+import subprocess
+from collections.abc import Iterator
+
+import pytest
+
+from lab.dist.__main__ import KAFKA_4
+from tests.examples import takes_long
+from tests.lab.bank import APPLICATIONS, DEAD_LETTERS, OIDC_PORT, Bank, declared
+from tests.lab.conftest import SITE, Cluster, lab_beside, said
+from tests.lab.test_database import TOPIC
+from tests.lab.test_rotation import AT_ONCE, ROTATE
+from tests.lab.test_verify import answers
+from tests.speed import until
+
+pytestmark = takes_long
+HOSTS = ("--driver", "nspawn", "--controllers", "1", "--brokers", "1")
+BAD_RECORD = "not JSON"
+_PIDS = "systemctl show -P MainPID kafka kafka-controller kafka-connect"
+
+
+@pytest.fixture(scope="module")
+def cluster(ready: subprocess.Popen[str]) -> Iterator[Cluster]:
+    made = Cluster(lab_beside("b"), ready=ready)
+    try:
+        made.up(*HOSTS, "--workers", "2", release=KAFKA_4)
+        yield made
+    finally:
+        made.down()
+
+
+@pytest.fixture(scope="module")
+def undeployed(cluster: Cluster, tmp_path_factory: pytest.TempPathFactory) -> Iterator[Bank]:
+    with declared(cluster, tmp_path_factory.mktemp("bank")) as made:
+        yield made
+
+
+@pytest.fixture(scope="module")
+def bank(undeployed: Bank) -> Bank:
+    undeployed.trust_external(undeployed.new_external_ca())
+    undeployed.siem.trust(undeployed.ca_dir / "cluster-g1.crt")
+    for deploy in ("site", "access", "connectors"):
+        undeployed.run(deploy)
+    undeployed.issue_bundles()
+    return undeployed
+
+
+def assert_listeners_chain_to(bank: Bank, root: str) -> None:
+    file = bank.inventory.with_name("root.pem")
+    file.write_text(root)
+    for port in (9094, OIDC_PORT):
+        shown = bank.cluster.within(
+            "openssl", "s_client", "-connect", f"kafka1.lab.test:{port}", "-CAfile", str(file),
+            "-verify_hostname", "kafka1.lab.test",
+        )  # fmt: skip
+        assert "Verification: OK" in shown.stdout, shown.stdout + shown.stderr
+
+
+def assert_each_order_arrived_once(bank: Bank) -> None:
+    bank.arrive()
+    keys = bank.kcat("-C", "-e", "-t", TOPIC, "-f", "%k\n").split("\n")
+    sent = [json.loads(key)["payload"]["id"] for key in keys if key]  # the bad record has no key
+    assert sorted(sent) == [order for order, _, _ in bank.orders("shop")]
+    assert bank.states() == {"shop-db": "RUNNING", "shop-copy": "RUNNING"}
+
+
+def assert_rsyslog_has_every_event(bank: Bank) -> None:
+    logs = bank.cluster.everywhere("cd /srv/strongbox; zcat -f */audit/audit-* host-audit/audit-*")
+    assert all(logs.values())
+    events = {line for log in logs.values() for line in log.splitlines()}
+    until(lambda: events <= {*bank.siem.events.read_text().splitlines()}, "rsyslog", every_s=2)
+
+
+def assert_no_drift_and_no_finding(bank: Bank) -> None:
+    drift = bank.cluster.python("-m", "strongbox", "drift", str(bank.inventory), SITE)
+    assert drift.returncode == 0, (drift.stdout + drift.stderr)[-3000:]
+    report = bank.verify()
+    bank.inventory.with_name("report.json").write_text(json.dumps(report))
+    assert answers(report, "finding") == answers(report, "unknown") == {}
+
+
+def test_a_bad_record_goes_to_the_dead_letter_queue_and_orders_go_on(bank: Bank) -> None:
+    assert_listeners_chain_to(bank, (bank.ca_dir / "external/trusted.pem").read_text())
+    bank.database.sql("shop", "insert into orders (amount) values (1)")
+    bank.arrive()
+    record = bank.inventory.with_name("record")
+    record.write_text(BAD_RECORD)
+    bank.kcat("-P", "-t", TOPIC, str(record))
+    assert bank.kcat("-C", "-c1", "-t", DEAD_LETTERS) == f"{BAD_RECORD}\n"
+    bank.database.sql("shop", "insert into orders (amount) values (2)")
+    assert_each_order_arrived_once(bank)
+
+
+def test_the_clusters_own_cas_are_replaced_under_load(bank: Bank) -> None:
+    """By the steps of docs/rotation.md."""
+    rotate = ("-m", "pyinfra", str(bank.inventory), ROTATE, "-y")
+    pids = bank.cluster.everywhere(_PIDS)
+    with bank.orders_come():
+        with bank.under_load():
+            stopped = said(bank.cluster.python(*rotate, "--data", "rotate=ca", *AT_ONCE))
+        assert "--renew demo" in stopped
+        bank.issue_bundles("--renew")
+        with bank.under_load():
+            waiting = said(bank.cluster.python(*rotate))
+            assert "cluster-g2.offered.crt" in waiting
+            assert "rotate_siem_trusts=cluster-g2" in waiting
+            bank.siem.trust(bank.ca_dir / "cluster-g1.crt", bank.ca_dir / "cluster-g2.offered.crt")
+            bank.run("rotate_certs", "--data", "rotate_siem_trusts=cluster-g2")
+            bank.siem.trust(bank.ca_dir / "cluster-g2.crt")
+    for name in ("cluster", "clients"):
+        assert (bank.ca_dir / f"{name}-g1.retired.crt").exists()
+    assert bank.cluster.everywhere(_PIDS) == pids
+    assert_each_order_arrived_once(bank)
+
+
+def test_the_external_root_is_replaced_under_load(bank: Bank) -> None:
+    """By the steps of docs/external-ca.md."""
+    pids = bank.cluster.everywhere(_PIDS)
+    old = (bank.ca_dir / "external/trusted.pem").read_text().strip()
+    with bank.orders_come():
+        new = bank.new_external_ca()
+        bank.trust_external(old, new)
+        bank.issue_bundles("--renew")
+        with bank.under_load():
+            bank.run("site")
+            assert_listeners_chain_to(bank, old)
+            bank.run("rotate_certs", "--data", "rotate=leaf", *AT_ONCE)
+            assert_listeners_chain_to(bank, new)
+            bank.trust_external(new)
+            bank.run("site")
+    assert bank.cluster.everywhere(_PIDS) == pids
+    # Open connections outlive a truststore, so only new ones show that the workers have the root.
+    for connector in bank.settings["connectors"]:
+        assert bank.connectors("restart", connector).returncode == 0
+    bank.database.sql("shop", "insert into orders (amount) values (3)")
+    assert_each_order_arrived_once(bank)
+
+
+def test_nothing_is_lost_and_every_check_passes(bank: Bank) -> None:
+    for name in APPLICATIONS:
+        count = str(bank.acknowledged[name])
+        read = bank.application(name).load("--kept", "--topic", name, "--messages", count)
+        kept = bank.cluster.run(*read)
+        assert kept.returncode == 0, kept.stdout + kept.stderr
+    assert bank.kcat("-C", "-e", "-t", DEAD_LETTERS) == f"{BAD_RECORD}\n"
+    assert_no_drift_and_no_finding(bank)
+    checkpoints = str(bank.inventory.with_name("checkpoints.txt"))
+    bank.strongbox("audit", "check", "--save", checkpoints)
+    assert_rsyslog_has_every_event(bank)
+    check = ("audit", "check", str(bank.siem.events), "--against", checkpoints)
+    checked = bank.cluster.python("-m", "strongbox", *check)
+    assert checked.returncode == 0, checked.stdout + checked.stderr
+
+
+def test_connectors_go_on_when_a_worker_is_removed(bank: Bank) -> None:
+    """By the steps of docs/connect.md, but for erasing its disks: a container has none."""
+    cluster = bank.cluster
+    assert "connect2" in bank.connectors("--json").stdout, "it runs no connector or task"
+    with bank.orders_come():
+        cluster.ssh("connect2", "systemctl disable --now kafka-connect")
+        cluster.ssh("connect2", "systemctl start host-audit")
+        assert_rsyslog_has_every_event(bank)
+        cluster.ssh("connect2", "systemctl stop host-audit")
+        cluster.hang_up("connect2")
+        cluster.resize(*HOSTS, "--workers", "1")
+        bank.run("site")
+    assert_each_order_arrived_once(bank)
+    assert "connect2" not in bank.connectors("--json").stdout
+    assert_no_drift_and_no_finding(bank)
