@@ -24,6 +24,15 @@ from tests.speed import until
 pytestmark = takes_long
 HOSTS = ("--driver", "nspawn", "--controllers", "1", "--brokers", "1")
 BAD_RECORD = "not JSON"
+_SWITCHED_OFF = {
+    # Containers have no kernel and no disks of their own.
+    "host.core-pattern", "host.ptrace", "host.suid-dumpable", "host.sysctls", "host.system",
+    "volumes.declared", "volumes.encrypted", "volumes.keys", "volumes.tried",
+    # The lab has no time server, package mirror or log retention policy.
+    "host.time", "host.updates", "logs.kept",
+    # This set-up declares no encryption for its topics' messages.
+    "messages.encrypted",
+}  # fmt: skip
 _PIDS = "systemctl show -P MainPID kafka kafka-controller kafka-connect"
 
 
@@ -83,8 +92,9 @@ def assert_no_drift_and_no_finding(bank: Bank) -> None:
     drift = bank.cluster.python("-m", "strongbox", "drift", str(bank.inventory), SITE)
     assert drift.returncode == 0, (drift.stdout + drift.stderr)[-3000:]
     report = bank.verify()
-    bank.inventory.with_name("report.json").write_text(json.dumps(report))
     assert answers(report, "finding") == answers(report, "unknown") == {}
+    assert answers(report, "switched off") == {}
+    assert {check["id"] for check in report["switched_off"]} == _SWITCHED_OFF
 
 
 def test_a_bad_record_goes_to_the_dead_letter_queue_and_orders_go_on(bank: Bank) -> None:
