@@ -35,7 +35,7 @@ __all__ = ["ready"]
 INVENTORY = "inventories/lab.py"
 SITE = "deploys/site.py"
 _HOSTS_OF_THEIR_OWN = {
-    "test_adopt.py", "test_clocks.py", "test_connect.py", "test_database.py",
+    "test_adopt.py", "test_bank.py", "test_clocks.py", "test_connect.py", "test_database.py",
     "test_debian13.py", "test_hardening_kernel.py", "test_kraft.py", "test_lab_hosts.py",
     "test_lab_uml.py", "test_migration.py", "test_moves.py", "test_new_host.py", "test_redhat.py",
     "test_upgrade.py", "test_volumes_boot.py", "test_volumes_hosts.py", "test_volumes_key_life.py",
@@ -53,6 +53,7 @@ import runpy
 _lab = runpy.run_path({lab!r})
 _more = {more!r}
 zookeepers = [(name, data | _more) for name, data in _lab["zookeepers"]]
+controllers = [(name, data | _more) for name, data in _lab["controllers"]]
 brokers = [(name, data | _more) for name, data in _lab["brokers"]]
 connect = [(name, data | _more) for name, data in _lab["connect"]]
 all = _lab["all"]
