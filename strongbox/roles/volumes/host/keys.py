@@ -276,7 +276,7 @@ def restore(device: str, digest: str, uuid: str, action: str, sha256: str = "") 
     if hashlib.sha256(image).hexdigest() != sha256:
         disk.refuse("the header backup was truncated in transit; nothing was changed: run again")
     # With SELinux, cryptsetup may read files in its own runtime directory only.
-    folder = "/run/cryptsetup" if os.path.isdir("/run/cryptsetup") else "/run"
+    folder = "/run/cryptsetup" if Path("/run/cryptsetup").is_dir() else "/run"
     with tempfile.NamedTemporaryFile(dir=folder) as file:
         file.write(image)
         file.flush()
