@@ -239,8 +239,9 @@ def _read_checkpoints(path: Path) -> Checkpoints:
     try:
         found = by_log(parse_checkpoints(decode(path.read_bytes())))
     except (OSError, ValueError) as error:
+        reason = getattr(error, "strerror", None) or "it is damaged, or not a checkpoint file"
         raise OneLine(
-            f"--against: {path}: {getattr(error, 'strerror', None) or error}: give a file that "
+            f"the checkpoints in {path} cannot be read: {reason}; give --against a file that "
             "`strongbox audit check --save` wrote"
         ) from None
     if not found:
@@ -287,7 +288,10 @@ def _told(
     if files:
         return {", ".join(map(str, files)): read()}, True
     if inventory is None:
-        raise click.UsageError("give an inventory with -i, or a file of audit events")
+        raise click.UsageError(
+            "give an inventory with -i, or a file of audit events (--file FILE for a search, FILE "
+            "for `audit check`)"
+        )
     from strongbox.running import audit as asked
 
     told, silent = {}, []

@@ -125,7 +125,7 @@ def revoke(inventory: str, name: str, operator: bool, dry: bool, lift: bool) -> 
     except OSError as error:
         raise OneLine(
             f"the revocation of {name} did not finish, so it may still have access: {error}; "
-            "correct that, then run the same command again"
+            "run the same command again, and if the error names a file, check its permissions first"
         ) from None
     said = "would be denied" if dry else "is denied"
     scope = "everything"

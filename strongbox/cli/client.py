@@ -164,10 +164,10 @@ def _login(
     assert settings is not None
     found = next((item for item in settings.entrances[1:] if item.name == listener), None)
     if found is None:
-        names = ", ".join(settings.listeners) or "which declares none"
+        names = ", ".join(settings.listeners) or "no listeners"
         raise OneLine(
-            f"{listener} is not in kafka_listeners: {names}. Give --listener a listener that is "
-            "declared there, or leave it out for the CLIENT listener"
+            f"{listener} is not in kafka_listeners, which declares {names}: give --listener a "
+            "declared listener, or leave the option out for the CLIENT listener"
         )
     if found.provider:
         return bearer(found, name)
@@ -182,8 +182,7 @@ def _login(
     short = mechanism or user.mechanisms[0]
     if short not in user.mechanisms or (not mechanism and len(user.mechanisms) > 1):
         raise OneLine(
-            f"kafka_users has a password for each of {name}'s SCRAM mechanisms, and a bundle uses "
-            f"one; choose one of {name}'s passwords: "
+            f"the bundle must use one of the SCRAM mechanisms that {name} has in kafka_users: give "
             + " or ".join(f"--mechanism {item}" for item in user.mechanisms)
         )
     return Login(MECHANISMS[short], password(name, user, short), found.certificate)

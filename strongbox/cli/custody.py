@@ -169,10 +169,10 @@ def recover(inventory: str, host: str, volume: str, epoch: int | None, yes_print
         )
     try:
         key = recovery.parse(keeper.unwrap(wanted[0].wrapped, context).decode("ascii", "replace"))
-    except RecoveryKeyError as error:
+    except RecoveryKeyError:
         raise OneLine(
-            f"the key backup of the {context} does not contain a valid recovery key: {error}. "
-            f"Restore {wanted[0].path} from version control"
+            f"the key backup of the {context} does not contain a valid recovery key: "
+            f"restore {wanted[0].path} from version control"
         ) from None
     click.echo(f"{context}, epoch {wanted[0].epoch}; it opens the volume:", err=True)
     click.echo(key.reveal())
@@ -272,7 +272,10 @@ def policy(
     if only:
         name = _hostname(cluster, only)
         if name not in host_policies:
-            raise OneLine(f"{only} needs no IAM role: its volumes_unlock is not 'boot'")
+            raise OneLine(
+                f"{only} needs no IAM role, so it has no policy: only hosts with encrypted volumes "
+                "and volumes_unlock = 'boot' call KMS"
+            )
         wanted = host_policies[name]
     elif part:
         wanted = {"key": key, "controller": controller}[part]

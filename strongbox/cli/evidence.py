@@ -73,7 +73,11 @@ def evidence(
     last = ends.date() if ends else datetime.datetime.now(datetime.UTC).date()
     first = begins.date() if begins else last - _YEAR + datetime.timedelta(days=1)
     if first > last:
-        raise OneLine(f"--from {first} is after --to {last}: swap them")
+        raise OneLine(
+            f"--from {first} is after --to {last}: swap them"
+            if ends
+            else f"--from {first} is in the future: give a date up to {last} (UTC)"
+        )
     found = filed(place)
     reports = [item for item in found.reports if item.time.date() <= last]
     if not any(item.time.date() >= first for item in reports):

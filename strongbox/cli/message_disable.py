@@ -59,8 +59,8 @@ def disable(
             records += count
         if records and not erase:
             raise OneLine(
-                f"nothing was disabled, as {records} records need the key: to make them "
-                f"unreadable, add --erase {key}"
+                f"nothing was disabled, as {records} records need the key: run again when "
+                f"retention has deleted them; or, to make them unreadable, add --erase {key}"
             )
         lost = f"{records} records can no longer be read" if records else "no record needs it"
         if dry:
@@ -86,8 +86,8 @@ def _needing(client: str, key: str, served: ServedKey) -> Iterator[tuple[str, in
         admin = AdminClient({"log_level": 0, **settings})
         if not _sees_all(admin):
             raise OneLine(
-                f"{client} is not authorized to describe every topic: pass a super user's "
-                "librdkafka.properties with --client"
+                f"the principal in {client} is not authorized to describe every topic: pass a "
+                "super user's librdkafka.properties with --client"
             )
         for topic in _topics(admin):
             try:

@@ -250,7 +250,9 @@ def run_apart(module: str, files: Mapping[Path, str], **asked: object) -> NoRetu
     for needed in ("confluent_kafka", "strongbox_messages"):
         if find_spec(needed) is None:
             raise OneLine(
-                f"{needed} is not installed on this machine: see `strongbox help messages`"
+                f"{needed} is not installed on this machine: install confluent-kafka and the "
+                "Python message library in strongbox's environment (see `strongbox help "
+                "messages-python`)"
             )
     for file, remedy in files.items():
         if not file.exists():

@@ -116,8 +116,8 @@ class Side:
             message = self.consumer.poll(TIMEOUT)
             if message is None:
                 raise OneLine(
-                    f"{self.name}: no response from the brokers for {TIMEOUT:.0f} s: check that "
-                    "they run and that this machine reaches their client listener"
+                    f"{topic}: no response from the brokers of {self.name} for {TIMEOUT:.0f} s: "
+                    "check that they run and that this machine reaches their client listener"
                 )
             number, next_, error = message.partition(), message.offset(), message.error()
             if error and error.code() != KafkaError._PARTITION_EOF:
@@ -273,8 +273,9 @@ def go_on(topic: str, source: Side, target: Side, by_workers: bool = False) -> S
     rest, lacks = copied(topic, source, target)
     if lacks:
         raise OneLine(
-            f"{topic}: {target.name} has messages that {source.name} does not have: let "
-            "MirrorMaker copy them there first, with its former configuration"
+            f"{topic}: {target.name} has messages that {source.name} does not have: first run "
+            f"MirrorMaker from {target.name} to {source.name} until they are copied, then run "
+            "--resume again (see `strongbox help other-site`)"
         )
     ends = {item.number: item.end for item in target.parts(topic)}
     notes = f"mm2-offsets.{source.name}.internal"

@@ -62,7 +62,10 @@ def test_a_bundle_holds_the_password_and_is_on_record(declared, pyinfra, tmp_pat
 @pytest.mark.parametrize(
     ("words", "said"),
     [
-        ("billing --listener PARTNER", "PARTNER is not in kafka_listeners: EDGE, PARTNERS"),
+        (
+            "billing --listener PARTNER",
+            "PARTNER is not in kafka_listeners, which declares EDGE, PARTNERS",
+        ),
         ("biling --listener PARTNERS", "biling is not in kafka_users"),
         ("two --listener PARTNERS", "--mechanism sha512 or --mechanism sha256"),
         ("billing --listener PARTNERS --mechanism sha256", "--mechanism sha512"),

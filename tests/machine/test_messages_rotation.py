@@ -133,7 +133,8 @@ def test_versions_in_vault(
     assert "transit/keys/none: there is no such key" in disable("vault:transit/none")
     said = disable(name, 1)
     assert said.startswith("versions:\n  vault:transit/versions 1: 3 records, ")
-    assert said.endswith(f"as 3 records need the key: to make them unreadable, add --erase {name}")
+    assert "as 3 records need the key: run again when retention has deleted them" in said
+    assert said.endswith(f"to make them unreadable, add --erase {name}")
     assert "versions 2" not in said
     said = disable(name, 1, erase=True, dry=True)
     assert said.endswith(f"{name} would be disabled: 3 records can no longer be read")
