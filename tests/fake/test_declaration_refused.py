@@ -222,9 +222,10 @@ def test_a_missing_archive_and_a_missing_digest_are_told_before_connecting(
     inventory.data("kafka2").update(kafka_archive_sha512=str(tmp_path))
     assert problems(refused(pyinfra(inventory, SITE, "--dry"))) == [
         f"@fake/kafka1, @fake/kafka3: kafka_archive: {inventory.archive} has no digest: give its "
-        "SHA-512, or put kafka.tgz.sha512 beside it",
+        "SHA-512 in the matching *archive_sha512 setting, or put kafka.tgz.sha512 beside it",
         f"@fake/kafka2: kafka_archive: {str(tmp_path)!r} is neither a SHA-512 (128 hex digits) "
-        "nor a file with one: give the archive's SHA-512, or the path of its .sha512 file",
+        "nor a file with one: give the archive's SHA-512, or the path of its .sha512 file, in the "
+        "matching *archive_sha512 setting",
         "@fake/zk2: zookeeper_archive: /absent/zk.tgz does not exist on this machine: "
         "download it, or correct the path",
     ]

@@ -148,12 +148,12 @@ def signed(*chain, start=NOW, **how):
 FAULTS = {
     "a page": (lambda asked: b"<html>Log in first</html>", "holds no certificate"),
     "what was asked": (lambda asked: asked, "holds a CSR and no c"),
-    "a ZIP archive": (lambda asked: b"PK\x03\x04\0\0", "is a ZIP archive: unpack it"),
+    "a ZIP archive": (lambda asked: b"PK\x03\x04\0\0", "is a ZIP archive, which must be unpacked"),
     "PKCS#12": (
         lambda asked: pkcs12.serialize_key_and_certificates(
             b"x", OWN_KEY, OWN.certificate, None, NoEncryption()
         ),
-        "is PKCS#12, a format for private keys: ask for PEM or PKCS#7",
+        "is PKCS#12 (a keystore), not PEM or PKCS#7",
     ),
     "another encoding": (
         lambda asked: pem(GOOD).decode().encode("utf-16-le"),

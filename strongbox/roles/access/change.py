@@ -162,8 +162,7 @@ def send(
     """
     if not found.controller:
         raise FrameError(
-            "there is no active controller: check that the KRaft controllers or ZooKeeper are "
-            "running, then run again"
+            "there is no active controller (the KRaft controllers or ZooKeeper may be down)"
         )
     refused: list[RefusedChange] = []
     delay_s = 0.0

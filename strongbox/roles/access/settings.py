@@ -176,7 +176,9 @@ def _topics(topics: dict[str, Topic]) -> dict[str, Topic]:
                 f"{name[:80]!r} is not a valid topic name: use letters, digits, '.', '_' and '-'"
             )
         if name in INTERNAL:
-            raise ValueError(f"{name} is an internal topic of Kafka: remove it")
+            raise ValueError(
+                f"{name} is an internal topic of Kafka and cannot be declared: remove the entry"
+            )
         other = alike.setdefault(name.replace(".", "_"), name)
         if other != name:
             raise ValueError(
@@ -208,8 +210,8 @@ def _quotas(quotas: dict[str, dict[str, float]]) -> dict[str, dict[str, float]]:
     for name, values in quotas.items():
         if name in ("", "/", "ip:"):
             raise ValueError(
-                "a quota applies to USER, USER/CLIENT_ID, /CLIENT_ID or ip:ADDRESS; use '*' for "
-                "the default"
+                f"{name!r} names no client: a quota applies to USER, USER/CLIENT_ID, /CLIENT_ID or "
+                "ip:ADDRESS; use '*' for the default"
             )
         if "<default>" in name:
             raise ValueError(
@@ -277,8 +279,8 @@ class AccessSettings(RoleSettings):
         for name in self.delete_topics:
             if not words.TOPIC_NAME.fullmatch(name):
                 raise ValueError(
-                    f"access_delete_topics: {name[:80]!r} is not a valid topic name: give full "
-                    "names of letters, digits, '.', '_' and '-'"
+                    f"access_delete_topics: {name[:80]!r} is not a valid topic name: list each "
+                    "topic by its full name (letters, digits, '.', '_' and '-'), without wildcards"
                 )
             if name in self.topics or name in INTERNAL:
                 raise ValueError(

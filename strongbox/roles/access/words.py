@@ -58,9 +58,9 @@ def rights(text: str, principal: str, allows: bool) -> list[Acl]:
     has_name = name not in ("", CLUSTER) if kind == "CLUSTER" else bool(name)
     if not match or kind not in OPERATIONS_OF or has_name is (kind == "CLUSTER"):
         raise ValueError(
-            f"{text[:80]!r} is not a valid ACL: write OPERATION topic NAME, or group, "
-            "transactional-id or cluster, such as 'Read, Describe topic orders-*' or 'Describe "
-            "cluster'"
+            f"{text[:80]!r} is not a valid ACL: write OPERATION topic NAME, OPERATION group NAME, "
+            "OPERATION transactional-id NAME or OPERATION cluster, such as 'Read, Describe topic "
+            "orders-*'"
         )
     known = {word.lower(): word for word in ("All", *OPERATIONS_OF[kind].split())}
     # `DESCRIBE_CONFIGS`, as Kafka lists it, is `DescribeConfigs`.
@@ -85,8 +85,8 @@ def _address(text: str) -> str:
         found = None
     if found is None or "%" in text:
         raise ValueError(
-            f"from {text[:80]!r}: Kafka compares IP addresses only: write a single one in each "
-            "ACL, not a host name or network"
+            f"{text[:80]!r} after 'from' is not an IP address: write a single one in each ACL, as "
+            "Kafka matches neither host names nor networks"
         )
     if found.version == 4:
         return str(found)

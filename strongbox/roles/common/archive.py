@@ -227,7 +227,7 @@ def _digest(source: str, sha512: str | None) -> str:
         beside = Path(f"{source}.sha512")
         if is_url(source) or not beside.is_file():
             raise ArchiveError(
-                f"{source} has no digest: give its SHA-512"
+                f"{source} has no digest: give its SHA-512 in the matching *archive_sha512 setting"
                 + ("" if is_url(source) else f", or put {beside.name} beside it")
             )
         sha512 = str(beside)
@@ -237,7 +237,8 @@ def _digest(source: str, sha512: str | None) -> str:
     if not file.is_file():
         raise ArchiveError(
             f"{sha512!r} is neither a SHA-512 (128 hex digits) nor a file with one: give the "
-            "archive's SHA-512, or the path of its .sha512 file"
+            "archive's SHA-512, or the path of its .sha512 file, in the matching *archive_sha512 "
+            "setting"
         )
     try:
         text = decode(file.read_bytes(), "replace")
@@ -261,5 +262,6 @@ def check_local(archive: Archive) -> None:
     if actual != archive.sha512:
         raise ArchiveError(
             f"archive {archive.source} has SHA-512 {actual[:16]}…, expected "
-            f"{archive.sha512[:16]}…: fetch it again or correct the digest; nothing was installed"
+            f"{archive.sha512[:16]}…: download it again, or correct its .sha512 file or "
+            "*archive_sha512 setting; nothing was installed"
         )

@@ -181,8 +181,8 @@ def take(votes: Collection[int], ask: Ask) -> None:
         first = min(left, key=lambda item: item.id == known.leader)
         REMOVE_VOTER(ask, None, first.id, first.directory)
         raise FrameError(
-            f"controller {first.id} is a voter again: set controller.quorum.auto.join.enable=false "
-            "on it"
+            f"controller {first.id} becomes a voter again after its removal: set "
+            "controller.quorum.auto.join.enable=false on it and restart it"
         )
 
 
@@ -206,8 +206,8 @@ def patiently(act: Callable[[], None]) -> None:
         except OSError as error:
             if time.monotonic() > ends:
                 sys.exit(
-                    f"the controllers did not apply the change: {error}; check the active "
-                    "controller's server.log, then run again"
+                    f"the controllers did not apply the change: {error}. If the cause is not "
+                    "named here, see the active controller's server.log. Correct it, then run again"
                 )
         time.sleep(_PAUSE_S)
 

@@ -84,7 +84,6 @@ def cluster(ask: Ask) -> Metadata:
         not known.partitions and on_disk(ask(describe_log_dirs(old=True)), old=True)
     ):
         raise FrameError(
-            "the broker has not received the cluster's metadata yet: wait until it has started, "
-            "then run again"
+            "the broker has not received the cluster's metadata yet (it may still be starting)"
         )
     return replace(known, partitions=used)

@@ -38,9 +38,9 @@ class NoCertificateError(CertificateFileError):
 def read_certificates(data: bytes) -> tuple[x509.Certificate, ...]:
     """Return the certificates in PEM, DER or PKCS#7, also within JSON, in any text encoding."""
     if data.startswith(b"PK\x03\x04"):
-        raise CertificateFileError("is a ZIP archive: unpack it and put the certificates there")
+        raise CertificateFileError("is a ZIP archive, which must be unpacked first")
     if _PKCS12.match(data):
-        raise CertificateFileError("is PKCS#12, a format for private keys: ask for PEM or PKCS#7")
+        raise CertificateFileError("is PKCS#12 (a keystore), not PEM or PKCS#7")
     in_der = data.startswith(b"\x30") and b"-----BEGIN" not in data
     try:
         text = "" if in_der else _ESCAPED.sub(_unescaped, decode(data, "replace"))

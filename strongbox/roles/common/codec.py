@@ -12,7 +12,7 @@ _NUMBERS = {
     for kind, letter in {"bool": "?", "int8": "b", "int16": "h", "uint16": "H", "int32": "i",
                          "int64": "q", "float64": "d"}.items()
 }  # fmt: skip
-_CHECK_PEER = "check that the address and port are those of the expected service"
+_LIKELY_CAUSE = "the server may not be Kafka, or not a supported release"
 
 
 class FrameError(ValueError):
@@ -114,12 +114,12 @@ class Reader:
 
     def end(self) -> None:
         if self._at < len(self._data):
-            raise FrameError(f"malformed response: it has trailing bytes; {_CHECK_PEER}")
+            raise FrameError(f"malformed response: it has trailing bytes ({_LIKELY_CAUSE})")
 
     def _exactly(self, size: int) -> bytes:
         start, self._at = self._at, self._at + size
         if self._at > len(self._data):
-            raise FrameError(f"malformed response: it is truncated; {_CHECK_PEER}")
+            raise FrameError(f"malformed response: it is truncated ({_LIKELY_CAUSE})")
         return self._data[start : self._at]
 
     def _number(self, number: str) -> Any:
@@ -129,7 +129,7 @@ class Reader:
         size = self._varint() - 1 if self._flexible else int(self._number(number))
         if size < -may_be_null:
             raise FrameError(
-                f"malformed response: a field has the invalid length {size}; {_CHECK_PEER}"
+                f"malformed response: a field has the invalid length {size} ({_LIKELY_CAUSE})"
             )
         return size
 

@@ -430,8 +430,7 @@ def quorum(answer: bytes) -> SeenQuorum:
     found = [item for topic in topics for item in topic["partitions"]]
     if len(found) != 1:
         raise FrameError(
-            "the response does not describe the metadata quorum: check that the KRaft controllers "
-            "are running, then run again"
+            "the response does not describe the metadata quorum (the KRaft controllers may be down)"
         )
     if problem := refusal(found[0]):
         raise problem
