@@ -99,7 +99,7 @@ def test_a_file_that_cannot_be_used_is_refused_before_any_host_is_asked(
         file.chmod(mode)
     declared = cluster(audit_siem=SIEM, **{f"audit_{setting}": str(file)})
     (problem,) = parts.audit_problems(declared)
-    assert problem.startswith(f"audit_{setting}: {file}: ") and said in problem
+    assert problem.startswith(f"audit_{setting}: ") and str(file) in problem and said in problem
     with pytest.raises(SettingsError):
         files.wanted(host(siem=SIEM, **{setting: str(file)}))
 

@@ -67,7 +67,8 @@ def test_a_path_that_was_not_read_is_not_taken_as_absent():
 
 @pytest.mark.parametrize("kind", [Kind.LINK, Kind.DIRECTORY, Kind.OTHER])
 def test_something_else_in_the_place_of_a_file_is_refused(kind):
-    with pytest.raises(PlanError, match=f"/etc/x/a is a {kind.value}"):
+    named = "device, socket or pipe" if kind is Kind.OTHER else kind.value
+    with pytest.raises(PlanError, match=f"/etc/x/a is a {named}"):
         plan_paths([FILE], {FILE.path: PathState(kind)})
 
 

@@ -42,5 +42,5 @@ def test_a_host_whose_connection_ends_is_named():
     def lose(_):
         raise EOFError
 
-    with pytest.raises(session.SessionError, match=r"^kafka2: its SSH connection was lost \(EOF"):
+    with pytest.raises(session.SessionError, match=r"^kafka2: its SSH connection was lost \(clo"):
         session._all(lose, [SimpleNamespace(name="kafka2")])

@@ -62,7 +62,7 @@ def test_a_verification_goes_on_without_a_host_that_is_not_served(monkeypatch):
             run.state.inventory.get_host(name).connected = True
         with run.on(NAMES[0]):
             assert session.begin_looking() == {
-                NAMES[0]: "it runs RHEL 8.10, which is not supported"
+                NAMES[0]: "it runs RHEL 8.10, which is not supported: see `strongbox help systems`"
             }
             assert operations.system(), "what it is meant to have can be put together"
 

@@ -167,10 +167,12 @@ def _config(host: AuditHost, identity: str) -> bytes:
 def _identity(file: str) -> bytes:
     path = Path(file).expanduser()
     try:
-        content = from_file(path, "audit_identity")
+        content = from_file(path, "audit_identity: the")
         # Whether key and certificate belong together; one with a password would ask for it.
         ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT).load_cert_chain(path, password="")
-    except (SecretError, OSError) as error:
+    except SecretError as error:
+        raise SettingsError(str(error)) from None
+    except OSError as error:
         raise SettingsError(
             f"audit_identity: {file}: {error}: the file must contain a client certificate and its "
             "unencrypted private key, in PEM"

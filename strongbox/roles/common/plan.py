@@ -102,16 +102,17 @@ def plan_paths(
         seen = observed.get(item.path)
         if seen is None:
             raise PlanError(
-                f"{item.path}: could not be read, so it is left unchanged: check the path on the "
-                "host (sudo ls -ld), then run again"
+                f"{item.path}: could not be read, so it is left unchanged: check it on the host "
+                f"with `sudo ls -ld {item.path}`, then run again"
             )
         expected = Kind.FILE if isinstance(item, ManagedFile) else Kind.DIRECTORY
         if seen.kind is Kind.ABSENT:
             steps.append(Change(item, "create", write=True))
             continue
         if seen.kind is not expected:
+            kind = "device, socket or pipe" if seen.kind is Kind.OTHER else seen.kind.value
             raise PlanError(
-                f"{item.path} is a {seen.kind.value}, but must be a {expected.value}: inspect it, "
+                f"{item.path} is a {kind}, but must be a {expected.value}: inspect it, "
                 "move it away, then run again"
             )
         reason = _attributes_differ(seen, item)

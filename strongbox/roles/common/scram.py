@@ -43,8 +43,8 @@ def log_in_as(ask: Ask, name: str, mechanism: str, password: str) -> None:
     told = re.fullmatch(rf"r=({nonce}[^,]+),s=([^,]+),i=(\d+)(,.*)?", said)
     if not told or int(told[3]) < _LEAST:
         raise FrameError(
-            "the broker's SCRAM challenge has the wrong nonce or too few iterations: check that "
-            "the address is a broker of this cluster"
+            "the server's SCRAM challenge has the wrong nonce or too few iterations, so it may "
+            "not be a real broker"
         )
     digest = _hash(mechanism)
     key = salted(mechanism, password, base64.b64decode(told[2]), int(told[3]))
@@ -54,10 +54,7 @@ def log_in_as(ask: Ask, name: str, mechanism: str, password: str) -> None:
     server = hmac.digest(hmac.digest(key, b"Server Key", digest), whole, digest)
     signed = AUTHENTICATE(ask, f"{last},p={proof}")["login"].partition(b",")[0]
     if not hmac.compare_digest(signed, b"v=" + base64.b64encode(server)):
-        raise FrameError(
-            "the SCRAM server signature is wrong, so the server may not be a real broker: check "
-            "that the address is a broker of this cluster"
-        )
+        raise FrameError("the server's SCRAM signature is wrong, so it may not be a real broker")
 
 
 def _proof(digest: str, key: bytes, said: bytes) -> bytes:

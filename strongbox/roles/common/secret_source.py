@@ -124,7 +124,10 @@ def from_file(path: Path, what: str, *, regular: bool = False) -> bytes:
 def _check_file(path: Path, what: str, found: os.stat_result, regular: bool) -> None:
     mode = stat.S_IMODE(found.st_mode)
     if regular and not stat.S_ISREG(found.st_mode):
-        raise SecretError(f"{what} file {path} is not a regular file: name the file itself")
+        raise SecretError(
+            f"{what} file {path} is not a regular file: give the path of the file that holds the "
+            "secret, not of a directory or a pipe"
+        )
     if regular and found.st_uid != os.geteuid():
         raise SecretError(
             f"{what} file {path} belongs to the user with id {found.st_uid}, who can change it: "

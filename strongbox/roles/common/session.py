@@ -208,8 +208,9 @@ def _attempt(act: Callable[[Any], None], host: Any) -> None:
     try:
         act(host)
     except (SSHException, EOFError, OSError) as error:
+        why = str(error) or "closed by the host or the network"
         raise SessionError(
-            f"{host.name}: its SSH connection was lost ({error!r}); nothing was changed: run again"
+            f"{host.name}: its SSH connection was lost ({why}); nothing was changed: run again"
         ) from None
 
 
@@ -222,7 +223,10 @@ def _try_sudo(host: Any) -> None:
     if told and not system_of(told):
         # Nobody knows what is meant to be there, and others are still judged.
         del host.connector.strongbox_system
-        raise SessionError(f"{unserved({host.name: told})[0]}, which is not supported")
+        raise SessionError(
+            f"{unserved({host.name: told})[0]}, which is not supported: see "
+            "`strongbox help systems`"
+        )
 
 
 def _connect(host: Any) -> None:
@@ -304,7 +308,8 @@ def _lock(host: Any) -> None:
             channel.close()
         raise SessionError(
             f"{host.name}: another run holds the lock on this host ({first or 'unknown holder'}): "
-            "wait until it ends. The lock is released when its SSH connection closes; if its "
-            "machine is lost, end that process on the host. Nothing was changed"
+            "wait until it ends. The lock is released when its SSH connection closes; if the "
+            "machine that started it is lost, end the process that holds the lock on "
+            f"{host.name}. Nothing was changed"
         )
     raise _sudo_remedy(host, channel, first)

@@ -113,10 +113,10 @@ def dismiss(controllers: Controllers, brokers_tell: Callable[[], bool] = lambda:
     if kept and not brokers_tell():
         raise OperationError(
             f"{', '.join(kept)}: these controllers have data, and no host has a configuration that "
-            "shows whether ZooKeeper has all metadata too: if the migration to KRaft was "
-            "finalised, remove the group zookeepers from the inventory; if not, empty the "
-            "controllers' data folders (after a finalised migration, that would destroy the "
-            "cluster's metadata). Nothing was changed"
+            "shows whether the migration to KRaft was finalised (by a run with --data "
+            "migrate_finalise). If it was, remove the group zookeepers from the inventory. Only if "
+            "you are sure that it was not, empty the controllers' data folders: after a finalised "
+            "migration, that would destroy the cluster's metadata. Nothing was changed"
         )
     if left := [name for name, item in seen.items() if is_there(item) and not in_run(name)]:
         raise OperationError(

@@ -98,7 +98,7 @@ def _prepare(controllers: Controllers, after_others: bool) -> Commands:
     if is_new and (len(controllers) < len(node.declared) or host.name != min(controllers)):
         raise OperationError(
             f"{host.name}: not started, as the first controller, which bootstraps the cluster, has "
-            "no data yet: run again with all controllers"
+            "no data yet: run again with all controllers, without --limit and --exclude"
         )
     yield StringCommand(node.quorum.format_command(node, node.properties, is_new, node.ensemble))
 
@@ -161,8 +161,9 @@ def votes_taken(
         )
     if old and (strange := {*gone} - {*ours, *old}):
         raise OperationError(
-            f"controllers {', '.join(map(str, sorted(strange)))} are voters, but are neither old "
-            "controllers nor in the inventory: add them to the inventory. Nothing was changed"
+            f"controllers {', '.join(map(str, sorted(strange)))} are voters, but are neither in "
+            "kafka_joins nor in the inventory: add old controllers to `controllers` in kafka_joins "
+            "(ID@HOST:PORT), and new ones to the inventory's group controllers. Nothing was changed"
         )
     if not gone:
         host.noop("there are no voters to remove")
@@ -178,8 +179,8 @@ def votes(name: str, quorum: Quorum) -> SeenQuorum:
     if found := told(name, quorum):
         return found
     raise OperationError(
-        "no controller reports the quorum's voters: check that the controllers are running, and "
-        "run again"
+        f"{name}: no controller ({', '.join(quorum.servers)}) reports the quorum's voters: check "
+        "that the controllers are running and that this host can reach them, then run again"
     )
 
 

@@ -36,7 +36,7 @@ _RECIPIENT = re.compile(r"age1[02-9ac-hj-np-z]{58}")
 
 
 def _recipients(values: tuple[str, ...]) -> tuple[str, ...]:
-    for value in values:
+    for number, value in enumerate(values, 1):
         if value.startswith("AGE-SECRET-KEY"):
             raise ValueError(
                 "contains an age identity (a private key): list only recipients, which are public "
@@ -49,7 +49,9 @@ def _recipients(values: tuple[str, ...]) -> tuple[str, ...]:
             )
         if not _RECIPIENT.fullmatch(value):
             raise ValueError(
-                f"must be age recipients such as age1… (`{identity.MAKE}` creates one)"
+                f"must be age recipients (age1 and 58 more characters), but entry {number} is not: "
+                "copy it from the `# public key:` line of its identity file, or create one with "
+                f"`{identity.MAKE}`"
             )
     return tuple(sorted(set(values)))
 
@@ -128,13 +130,15 @@ class AgeCustody(Custody):
                 f"recipients (`{identity.MAKE}` creates one)"
             )
         content = {"context": context.as_dict(), "key": base64.b64encode(key).decode()}
-        try:
-            recipients = [x25519.Recipient.from_str(item) for item in self._recipients]
-        except pyrage.RecipientError:
-            raise CustodyError(
-                "custody_recipients contains a recipient with a wrong checksum: copy it again from "
-                "the `# public key:` line of its identity file"
-            ) from None
+        recipients = []
+        for item in self._recipients:
+            try:
+                recipients.append(x25519.Recipient.from_str(item))
+            except pyrage.RecipientError:
+                raise CustodyError(
+                    f"custody_recipients: {item} has a wrong checksum: copy it again from the "
+                    "`# public key:` line of its identity file"
+                ) from None
         sealed = pyrage.encrypt(json.dumps(content).encode(), recipients)
         return WrappedKey(SCHEME, self.key_id, base64.b64encode(sealed).decode())
 

@@ -33,6 +33,7 @@ from strongbox.roles.common.scram import REFUSED, log_in_as, salted
 
 _SETTLES_S, _PAUSE_S = 60.0, 0.2
 _ITERATIONS = 16384  # the most that Kafka takes
+_NO_SUCH_MECHANISM = 33
 _NOT_CONTROLLER = 41
 Passwords = dict[Slot, str]
 
@@ -52,7 +53,15 @@ def logs_in(question: dict[str, Any], slot: Slot, password: str) -> bool:
         except FrameError as error:
             if error.code == REFUSED:
                 return False
-            raise
+            why = str(error)
+            if error.code == _NO_SUCH_MECHANISM:
+                why = f"the listener accepts only {why}"
+            raise FrameError(
+                f"the {mechanism} login of {name} at {question['host']}:{question['login']} could "
+                f"not be tested: {why}; check that this broker listens on that port, and see its "
+                "server.log",
+                error.code,
+            ) from None
     return True
 
 
