@@ -733,7 +733,8 @@ def test_kms_must_show_a_certificate_that_is_trusted(
             assert asked.key() == CANARY
             asked.ended(0)
         else:
-            assert "the certificate of KMS is not trusted" in gives_nothing(host.ask())
+            line = gives_nothing(host.ask())
+            assert "the certificate of KMS at " in line and "is not trusted" in line
 
 
 @pytest.mark.parametrize("endpoint", ["", "https://kms.example.test"])

@@ -23,6 +23,8 @@ from strongbox.roles.common.settings import RoleSettings
 from strongbox.roles.custody import checks
 from strongbox.roles.custody.protocol import Custody, CustodyError, KeyContext, WrappedKey
 
+_AUTHORITIES = "the key service's CA certificates"
+
 
 @dataclass(frozen=True)
 class AtBoot:
@@ -58,10 +60,11 @@ def modules(*own: str) -> tuple[str, ...]:
     return (*(f"strongbox.roles.custody.{name}" for name in names), "strongbox.roles.common.text")
 
 
-def certificates(file: str, setting: str) -> str:
+def certificates(file: str, setting: str, wanted: str = _AUTHORITIES) -> str:
     """Those in PEM of a file; empty without one.
 
     :param setting: that names it.
+    :param wanted: what the file must contain, for messages.
     :raises CustodyError:
     """
     if not file:
@@ -70,18 +73,14 @@ def certificates(file: str, setting: str) -> str:
         found = read_certificates(Path(file).expanduser().read_bytes())
     except OSError as error:
         raise CustodyError(
-            f"{setting} {file}: {error.strerror}: set it to a readable file with the key service's "
-            "CA certificates"
+            f"{setting} {file}: {error.strerror}: set it to a readable file with {wanted}"
         ) from None
     except NoCertificateError:
         raise CustodyError(
-            f"{setting} {file}: contains no PEM certificates: set it to the key service's CA "
-            "certificates"
+            f"{setting} {file}: contains no PEM certificates: set it to a file with {wanted}"
         ) from None
     except CertificateFileError as error:
-        raise CustodyError(
-            f"{setting} {file} {error}; the file must contain the key service's CA certificates"
-        ) from None
+        raise CustodyError(f"{setting} {file} {error}; the file must contain {wanted}") from None
     return "\n".join(item.public_bytes(Encoding.PEM).decode().strip() for item in found)
 
 
@@ -142,9 +141,9 @@ class Custodian(RoleSettings):
         if value and not all(map(form.fullmatch, (value,) if isinstance(value, str) else value)):
             raise ValueError(f"{self.key(field)}: must be {wanted}")
 
-    def certificates(self, field: str) -> str:
+    def certificates(self, field: str, wanted: str = _AUTHORITIES) -> str:
         """Those in PEM of the file that a setting names; empty without one."""
-        return certificates(getattr(self, field), self.key(field))
+        return certificates(getattr(self, field), self.key(field), wanted)
 
     def custody(self) -> Custody:
         """Asks nobody yet: an identity is read, or a key service called, when a key is needed."""

@@ -36,6 +36,7 @@ def exchange(
     parts = urlsplit(url)
     # Without a port Python looks for one in an IPv6 address.
     server = parts.hostname or "", parts.port or (80 if parts.scheme == "http" else 443)
+    address = parts.netloc.rpartition("@")[2]
     if parts.scheme == "http":  # on this machine, or its instance's metadata
         connection = HTTPConnection(*server, timeout=_STEP_S)
     else:
@@ -46,14 +47,14 @@ def exchange(
         return response.status, _read(response)
     except ssl.SSLCertVerificationError as error:
         raise CustodyError(
-            f"the certificate of {service} is not trusted ({error.verify_message}): check "
-            f"{settings} and this machine's clock"
+            f"the certificate of {service} at {address} is not trusted ({error.verify_message}): "
+            f"check {settings} and this machine's clock"
         ) from None
     except (OSError, HTTPException) as error:
         reason = getattr(error, "strerror", None) or type(error).__name__
         raise CustodyAway(
-            f"{service} does not answer ({reason}): check the network and {settings}, then run it "
-            "again"
+            f"{service} does not answer ({reason}) at {address}: check the network and "
+            f"{settings}, then run it again"
         ) from None
     finally:
         connection.close()

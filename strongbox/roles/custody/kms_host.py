@@ -50,9 +50,9 @@ def instance_role(endpoint: str) -> Credentials:
         text = answer.decode("latin-1")
         if status != 200 or not text.isascii() or (method == "PUT" and not text.isprintable()):
             raise CustodyAway(
-                f"the instance metadata service answers HTTP {status} to {method} {path}: check "
-                "that IMDSv2 is enabled for this EC2 instance, and volumes_unlock_imds (strongbox "
-                "help boot-unlock)"
+                f"the instance metadata service answers HTTP {status} to {method} "
+                f"{endpoint}{path}: enable IMDSv2 for this EC2 instance, or set "
+                "volumes_unlock_imds to the service's URL (strongbox help boot-unlock)"
             )
         return text
 
@@ -128,8 +128,9 @@ class HostKms(Kms):
             answer = json.loads(content)
         if not isinstance(answer, dict):
             raise CustodyAway(
-                f"KMS answers HTTP {status} without a valid JSON body: check "
-                "custody_kms_endpoint, and any proxy in between"
+                f"KMS at {' or '.join(self._endpoints[key])} answers HTTP {status} without a valid "
+                "JSON body: check that custody_kms_endpoint points to AWS KMS, and that no proxy "
+                "answers in its place"
             )
         if status != 200:
             code = re.sub(r"[^A-Za-z]", "", str(answer.get("__type", "")).rpartition("#")[2])
@@ -171,6 +172,6 @@ def at_boot(settings: Mapping[str, Any], _identity: str) -> HostKms:
         if parts.scheme != "https" and parts.hostname not in ("127.0.0.1", "localhost"):
             raise CustodyError(
                 f"the KMS endpoint {url} does not use HTTPS, so the key would be sent "
-                "unencrypted: correct custody_kms_endpoint and run deploys/site.py"
+                "unencrypted: set custody_kms_endpoint to an https:// URL and run deploys/site.py"
             )
     return HostKms(keys, endpoints, settings.get("imds_endpoint") or _IMDS)

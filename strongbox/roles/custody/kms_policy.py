@@ -92,15 +92,14 @@ class Principals:
             check_role(role)
         if len(set(self.hosts.values())) < len(self.hosts):
             raise PolicyError(
-                "two hosts have the same role, so each could unwrap the other's keys: give every "
-                "host its own (--host-role with {host} in it)"
+                "two hosts have the same role, so each could unwrap the other's keys: put {host} "
+                "in --host-role, as in arn:aws:iam::ACCOUNT:role/strongbox-{host}"
             )
-        if {self.admin, self.controller} & set(
-            self.hosts.values()
-        ) or self.admin == self.controller:
+        roles = [self.admin, self.controller, *self.hosts.values()]
+        if shared := [role for role in (self.admin, self.controller) if roles.count(role) > 1]:
             raise PolicyError(
-                "administrators, operators and hosts must have different IAM roles: check "
-                "--admin-role, --operator-role and --host-role"
+                "administrators, operators and hosts must have different IAM roles, but "
+                f"{shared[0]} is used twice: change --admin-role, --operator-role or --host-role"
             )
 
 

@@ -83,19 +83,13 @@ class WrappedKey:
 
     @classmethod
     def from_dict(cls, data: Mapping[str, Any]) -> WrappedKey:
-        """:raises CustodyError: for what is not a wrapped key."""
+        """:raises CustodyError: for what is not a wrapped key; the caller adds what to do."""
         values = [data.get(field) for field in ("scheme", "key_id", "ciphertext")]
         if not all(isinstance(value, str) and value for value in values):
-            raise CustodyError(
-                "the wrapped key is damaged (scheme, key_id or ciphertext is missing): restore the "
-                "key backup or the LUKS header (strongbox help volume-keys)"
-            )
+            raise CustodyError("its wrapped key lacks scheme, key_id or ciphertext")
         scheme, key_id, ciphertext = map(str, values)
         if not _BASE64.fullmatch(ciphertext) or len(ciphertext) % 4:
-            raise CustodyError(
-                "the wrapped key is damaged (its ciphertext is not base64): restore the key backup "
-                "or the LUKS header (strongbox help volume-keys)"
-            )
+            raise CustodyError("its wrapped key is not valid base64")
         return cls(scheme, key_id, ciphertext)
 
 

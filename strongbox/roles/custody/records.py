@@ -225,7 +225,8 @@ class Records:
             raise RecordError(
                 f"epoch {epoch} of the {context} is older than {found[0].path}: the key backups or "
                 "the LUKS header were restored from an older copy; get the newest key backups from "
-                "version control, and see `strongbox help volume-keys`"
+                "version control, then run deploys/rotate_volume_keys.py (strongbox help "
+                "volume-keys)"
             )
 
     def _put(self, head: Head, content: bytes, announce: Announce | None) -> Head:

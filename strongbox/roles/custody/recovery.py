@@ -66,9 +66,7 @@ def parse(text: str) -> RecoveryKey:
             "a recovery key has only the letters A to Z and the digits 2 to 7"
         ) from None
     if _checksum(data[:RANDOM_BYTES]) != data[RANDOM_BYTES:]:
-        raise RecoveryKeyError(
-            "the recovery key's checksum is wrong: check it for a mistyped character"
-        )
+        raise RecoveryKeyError("its checksum is wrong")
     return from_bytes(data[:RANDOM_BYTES])
 
 

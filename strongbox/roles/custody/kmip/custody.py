@@ -150,8 +150,9 @@ class KmipCustody(Custody):
             key = AESGCM(opened).decrypt(head[-_NONCE:], sealed, _associated(head, context))
         except InvalidTag:
             raise CustodyError(
-                f"the wrapped key does not belong to the {context}, or is damaged: restore the key "
-                "backup or the LUKS header (strongbox help volume-keys)"
+                f"the wrapped key does not belong to the {context}, or is damaged: check that the "
+                "disk is this host's and that common_cluster and common_hostname are unchanged; "
+                "if so, restore the key backup or the LUKS header (strongbox help volume-keys)"
             ) from None
         return checks.key(key, context)
 
@@ -202,8 +203,9 @@ class KmipCustody(Custody):
                     raise CustodyError(f"KMIP key {key} for the {context}: {_NOT_OURS}")
                 if len(found) > 1:
                     raise CustodyError(
-                        f"several KMIP keys are named {key}: give the unique id of the right one "
-                        f"instead ({', '.join(sorted(found))})"
+                        f"several KMIP keys are named {key}: replace the name in custody_kmip_key "
+                        "or custody_kmip_old_keys with the unique id of the right one "
+                        f"({', '.join(sorted(found))})"
                     )
                 self._ids[key] = found.pop()
             return self._ids[key]
@@ -264,9 +266,7 @@ def _unfit(found: Attributes, usage: int) -> str:
             "recovery key"
         )
     if found.state != _ACTIVE:
-        problem = _STATES.get(
-            found.state, "is in an unknown state: check that it is active on the KMIP server"
-        )
+        problem = _STATES.get(found.state, "is in an unknown state on the KMIP server")
         if usage == _DECRYPT:
             return f"{problem}: have it activated, or use a printed recovery key"
         return (

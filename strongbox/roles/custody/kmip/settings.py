@@ -121,7 +121,7 @@ class Kmip(Custodian):
         private_key = secret("KMIP private key", self.kmip_private_key, errors="replace")
         return custody.tls(
             self.certificates("kmip_ca_file"),
-            self.certificates("kmip_certificate"),
+            self.certificates("kmip_certificate", "your KMIP client certificate"),
             private_key,
             f"{self.kmip_certificate} and {self.kmip_private_key}",
         )
