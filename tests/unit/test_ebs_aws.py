@@ -439,7 +439,7 @@ def test_a_network_that_comes_back_does_not_end_a_long_wait(passed):
         ("ec2", "create_volume", "IdempotentParameterMismatch", "run again in ten minutes"),
         ("ec2", "create_volume", "InsufficientVolumeCapacity", "run again later"),
         ("ec2", "attach_volume", "VolumeInUse", "the volume is attached to an instance"),
-        ("ec2", "attach_volume", "IncorrectState", "correct it, then run again"),
+        ("ec2", "attach_volume", "IncorrectState", "look up this error code"),
         ("ec2", "create_snapshot", "SnapshotCreationPerVolumeRateExceeded", "too many requests"),
         ("ec2", "attach_volume", "InvalidVolume.NotFound", "it was deleted during the run"),
         ("kms", "create_key", "AccessDeniedException", "in the key's policy"),

@@ -128,8 +128,9 @@ def _order(
             raise EbsRefusal(
                 f"{hosts[name].place(volume)}: only brokers' volumes can be re-encrypted. To "
                 "replace this one with an empty volume, stop the service, remove the strongbox "
-                f"tags from its volume, and run deploys/ebs.py and site.py with --limit {name}; "
-                "the node then restores its data from the others"
+                "tags from the EBS volume, detach it, and run deploys/ebs.py and deploys/site.py "
+                f"with --limit {name}; the node then restores its data from the others (strongbox "
+                "help aws)"
             )
         return step
 

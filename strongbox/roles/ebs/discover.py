@@ -38,8 +38,9 @@ def hosts(cluster: str, instances: Sequence[Instance]) -> list[Found]:
     """:raises AwsError: with one line for each instance whose tags do not say what it is."""
     if not instances:
         raise AwsError(
-            f"AWS: no instance has the tag strongbox:cluster={cluster} in this region and "
-            "account: see `strongbox help aws` for the tags"
+            f"AWS: no instance has the tag strongbox:cluster={cluster} in this region and account: "
+            "check the cluster's name, the region and the account (STRONGBOX_CLUSTER, "
+            "AWS_REGION, AWS_PROFILE), or tag the instances (strongbox help aws)"
         )
     problems, found = [], []
     for item in sorted(instances, key=lambda item: item.id):

@@ -71,7 +71,9 @@ def explain(operation: str, error: Exception) -> str:
             return f"AWS: {operation}: {code}: too many requests in this account: run again later"
         if "LimitExceeded" in code:
             return f"AWS: {operation}: {code}: a quota is used up: have it raised, then run again"
-        remedy = _REMEDIES.get(code, "correct it, then run again")
+        remedy = _REMEDIES.get(
+            code, "look up this error code in the AWS API reference, then run again"
+        )
         return f"AWS: {operation}: {code}: {said.rstrip('.')}: {remedy}"
     if isinstance(error, NoCredentialsError):
         return (

@@ -138,9 +138,11 @@ def recorded(hosts: Hosts) -> Commands:
     volumes = {name: disk.id for name, disk in disks.items() if disk and disk.is_attached}
     if len(volumes) < len(disks):
         if state.is_executing:
+            gone = ", ".join(repr(name) for name in disks if name not in volumes)
             raise refuse(
-                "a volume that was just attached is no longer attached: run again, and if the EBS "
-                "volume is detached again, look in CloudTrail for who detaches it"
+                f"volume {gone} is no longer attached to {node.settings.instance}: run again, and "
+                "if it is detached again, look for DetachVolume in CloudTrail to see who detaches "
+                "it"
             )
         if showing_changes():
             host.log("record the volumes as verified, once they are attached")
@@ -187,9 +189,10 @@ def swap_of(
     seen = observe(name, node)
     instance = aws.instances([node.settings.instance]).get(node.settings.instance)
     if instance is None or instance.state != "running":
-        what = instance.state if instance else "not found"
+        what = instance.state if instance else f"not found in {aws.region}"
+        remedy = "start it" if instance else "check ebs_region and your AWS account"
         raise EbsRefusal(
-            f"{place}: EC2 instance {node.settings.instance} is {what}: start it, or correct "
+            f"{place}: EC2 instance {node.settings.instance} is {what}: {remedy}, or correct "
             "ebs_instance"
         )
     tagged = aws.volumes(node.cluster).get(place, [])
@@ -204,9 +207,9 @@ def swap_of(
     found = swap(place, key, instance, host_now, tagged, snapshots, size)
     if found is not None and mount.luks:
         raise EbsRefusal(
-            f"{place}: holds a LUKS volume, which is already encrypted and is not re-encrypted "
-            "here: create a new volume and let the broker replicate its data, or keep the current "
-            "EBS key"
+            f"{place}: holds a LUKS volume, which is already encrypted, so "
+            "deploys/ebs_reencrypt.py does not copy it: remove it from ebs_volumes to keep it as "
+            "it is, or replace it with an empty volume under the KMS key (strongbox help aws)"
         )
     return found
 
@@ -237,9 +240,11 @@ def reencrypted(hosts: Hosts, volume: str, service: Service) -> Commands:
     while now and steps:
         step = steps[0]
         if step is before:
+            ids = " and ".join(disk.id for disk in (now.old, now.new) if disk)
             raise refuse(
-                f"volume {volume!r}: {step.value}: the step had no effect: check the EBS volume in "
-                "EC2 and on the host, then run again"
+                f"volume {volume!r}: the step '{step.value}' had no effect: check the state of "
+                f"{ids} in EC2, and `lsblk -o NAME,SERIAL,MOUNTPOINT` and `systemctl status "
+                f"{service.unit}` on the host, then run again"
             )
         before = step
         if state.is_executing:

@@ -174,8 +174,9 @@ def plan_volume(
     instance, tagged = instances.get(settings.instance), volumes.get(place, [])
     if instance is None:
         raise EbsRefusal(
-            f"{place.host}: ebs_instance: there is no {settings.instance} in this region and "
-            "account: check ebs_region and your AWS credentials"
+            f"{place.host}: ebs_instance: there is no {settings.instance} in {settings.region} in "
+            "this AWS account: check ebs_instance, ebs_region and the account (`aws sts "
+            "get-caller-identity`)"
         )
     if instance.state not in ("running", "stopped", "stopping", "pending"):
         raise EbsRefusal(
@@ -296,8 +297,10 @@ def resolve(place: Place, volume: str, disks: Sequence[NvmeDisk]) -> str:
     if len(found) > 1:
         names = ", ".join(disk.name for disk in found)
         raise EbsRefusal(
-            f"{place}: {names} all have the serial of {volume}: the disk cannot be identified: "
-            "check `lsblk -o NAME,SERIAL` on the host"
+            f"{place}: {names} all have the serial of {volume}, so strongbox cannot tell which "
+            "disk is the EBS volume: find the duplicate with `lsblk -o "
+            "NAME,SERIAL,MODEL,MOUNTPOINT` on the host, and run again once only one disk has that "
+            "serial"
         )
     if found[0].model != EBS_MODEL:
         raise EbsRefusal(

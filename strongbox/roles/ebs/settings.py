@@ -156,7 +156,8 @@ class EbsSettings(RoleSettings):
         for name in self.volumes:
             if not _NAME.fullmatch(name):
                 raise ValueError(
-                    f"ebs_volumes: {name!r} is not a valid name: use 1 to 16 of a-z and 0-9"
+                    f"ebs_volumes: {name!r} is not a valid name: use 1 to 16 of a-z and 0-9, "
+                    "starting with a letter"
                 )
         if self.kms_alias and not _ALIAS.fullmatch(self.kms_alias):
             raise ValueError(
@@ -167,8 +168,8 @@ class EbsSettings(RoleSettings):
             raise ValueError("ebs_kms_key: must be a key's ARN, arn:aws:kms:REGION:ACCOUNT:key/ID")
         if key and self.region and key[1] != self.region:
             raise ValueError(
-                f"ebs_kms_key: is a key in {key[1]}, EBS can use only one in {self.region}: use a "
-                "key of that region"
+                f"ebs_kms_key: is a key in {key[1]}, but ebs_region is {self.region}, and EBS "
+                f"cannot use another region's key: use a key in {self.region}"
             )
         if 0 < self.rotation_days < 90:
             raise ValueError(

@@ -155,9 +155,11 @@ def remaining(now: Swap) -> Iterator[Step]:
     if new is None or new.id not in now.host.recorded:
         yield Step.RECORD
     if mounted and (new is None or mounted != new.id):
+        disk = "an unknown disk" if mounted == OTHER else mounted
         raise EbsRefusal(
-            f"{now.place}: another disk is mounted in its place ({mounted}): unmount it, "
-            "then run again"
+            f"{now.place}: {disk} is mounted at its mount point instead of the new, encrypted "
+            "volume: find it with `lsblk -o NAME,SERIAL,MOUNTPOINT` on the host, unmount it, then "
+            "run again"
         )
     if not mounted:
         if running:
@@ -265,8 +267,10 @@ def plan_delete(
         heir = copies.get(heir.id, heir)
     is_current = heir.stage is Stage.CURRENT and heir.is_attached and heir.is_under(key)
     if not is_current or not set(heir.attached_to) <= set(instances):
+        under = key or "the KMS key"
         raise EbsRefusal(
-            f"ebs_delete_old: no volume that replaced {name} is in use and encrypted under {key}: "
-            "it is kept until deploys/ebs_reencrypt.py has finished"
+            f"ebs_delete_old: {name} ({place}) is not deleted: it is kept until its replacement is "
+            f"in use and encrypted under {under}. Run deploys/ebs_reencrypt.py without "
+            "ebs_delete_old to finish the re-encryption first"
         )
     return tuple(item.id for item in snapshots.get(place, []) if item.copy_of == name)
