@@ -76,8 +76,8 @@ def settle_key(aws: Aws, host: EbsHost, log: Log) -> str:
         step = plan.steps[0]
         if step in taken:
             raise AwsError(
-                f"AWS: could not {step.value}: the request had no effect within {aws.wait_s:g} s: "
-                "run again"
+                f"AWS: could not {step.value}: the request had no effect within {aws.wait_s:g} s "
+                f"(key {plan.arn or plan.alias}): run again"
             )
         taken.append(step)
         log(step.value)

@@ -66,20 +66,22 @@ def zookeeper(declared: Expected) -> dict[str, Any] | None:
     }
 
 
-def _said(seen: Seen, who: str) -> Any:
+def _said(seen: Seen, who: str, server: tuple[str, int]) -> Any:
     found = seen[who]
     if "error" in found:
         raise CouldNotLook(
-            f"{who} did not answer: {found['error']}; check that the service is running and "
-            "reachable from this host"
+            f"{who} at {server[0]}:{server[1]} did not answer: {found['error']}; check that it is "
+            "running and reachable from the broker's host"
         )
     return found
 
 
-def _told(seen: Seen, question: int, read: Callable[[bytes], T]) -> T:
+def _told(declared: Expected, seen: Seen, question: int, read: Callable[[bytes], T]) -> T:
     """What the broker says to one of the questions of `talks`."""
+    broker = _broker(declared)
+    answers = _said(seen, "kafka", (broker.hostname, broker.port))
     try:
-        return read(base64.b64decode(_said(seen, "kafka")[question]))
+        return read(base64.b64decode(answers[question]))
     except FrameError as error:
         raise CouldNotLook(str(error)) from None
 
@@ -103,7 +105,7 @@ def level(logger: str, levels: Mapping[str, str]) -> str:
 )  # fmt: skip
 def loggers(declared: Expected, seen: Seen) -> Judgement:
     levels = _broker(declared).levels
-    wrong, found = [], _told(seen, 1, frames.configs)
+    wrong, found = [], _told(declared, seen, 1, frames.configs)
     for item in found:
         wanted = level(item.name, levels)
         if _LEVELS.index(item.value or "OFF") > _LEVELS.index(wanted):
@@ -119,7 +121,7 @@ def loggers(declared: Expected, seen: Seen) -> Judgement:
     "PCI 10.2.1.4", "164.312(b)", "AU-12", where=lambda declared: declared.broker,
 )  # fmt: skip
 def audit(declared: Expected, seen: Seen) -> Judgement:
-    levels = {item.name: item.value for item in _told(seen, 1, frames.configs)}
+    levels = {item.name: item.value for item in _told(declared, seen, 1, frames.configs)}
     found = levels.get(_AUDIT)
     if found is None:
         raise CouldNotLook(
@@ -145,7 +147,7 @@ def audit(declared: Expected, seen: Seen) -> Judgement:
 )  # fmt: skip
 def settings(declared: Expected, seen: Seen) -> Judgement:
     properties = _broker(declared).properties
-    found = _told(seen, 0, frames.configs)
+    found = _told(declared, seen, 0, frames.configs)
 
     def is_as_in_file(name: str, value: str | None) -> bool:
         """That is how a broker is told to read its stores again. Kafka hides secret values: only a
@@ -170,7 +172,7 @@ def settings(declared: Expected, seen: Seen) -> Judgement:
     "PCI 7.3.3", "164.312(a)(1)", "AC-3", "AC-6", where=lambda declared: declared.broker,
 )  # fmt: skip
 def acls(declared: Expected, seen: Seen) -> Judgement:
-    found = _told(seen, 2, frames.acls)
+    found = _told(declared, seen, 2, frames.acls)
     wrong = {
         f"an ACL on {item.name} allows all principals (User:*)"
         for item in found
@@ -188,7 +190,9 @@ def acls(declared: Expected, seen: Seen) -> Judgement:
     where=lambda declared: declared.broker and declared.broker.zookeeper,
 )  # fmt: skip
 def nodes(declared: Expected, seen: Seen) -> Judgement:
-    broker, found = _broker(declared), _said(seen, "zookeeper")
+    broker = _broker(declared)
+    assert broker.zookeeper is not None
+    found = _said(seen, "zookeeper", broker.zookeeper)
     if not found["acls"]:
         raise CouldNotLook(
             f"ZooKeeper has no Kafka znodes under {broker.chroot}: check the chroot in the "

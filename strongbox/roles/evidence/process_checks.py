@@ -15,11 +15,11 @@ from strongbox.roles.evidence.model import CouldNotLook, Expected, Judgement
 _REDACTION = "redaction"
 
 
-def _process(seen: Seen) -> Mapping[str, Any]:
+def _process(declared: Expected, seen: Seen) -> Mapping[str, Any]:
     found = read(seen["process"])
     if not found:
         raise CouldNotLook(
-            "the service is not running: see its journal (journalctl -u), and start it with "
+            f"the service is not running: see `journalctl -u {declared.unit}`, and start it with "
             "deploys/site.py"
         )
     return dict(found)
@@ -59,7 +59,7 @@ def unit(declared: Expected, seen: Seen) -> Judgement:
     "PCI 6.3.3", "SI-2",
 )  # fmt: skip
 def known_faults(declared: Expected, seen: Seen) -> Judgement:
-    arguments, versions = _process(seen)["arguments"], read(seen["versions"])
+    arguments, versions = _process(declared, seen)["arguments"], read(seen["versions"])
     found, off = {}, []
     if declared.unit != "zookeeper":
         software = "connect" if declared.unit == "kafka-connect" else "kafka"
@@ -105,7 +105,7 @@ def zookeeper_version(declared: Expected, seen: Seen) -> Judgement:
     "CM-6",
 )
 def current(declared: Expected, seen: Seen) -> Judgement:
-    _process(seen)
+    _process(declared, seen)
     recorded = read(seen["started_with"])
     wrong = [
         f"the process was started with a different {name} and needs a restart: run deploys/site.py"
@@ -123,7 +123,7 @@ def current(declared: Expected, seen: Seen) -> Judgement:
     "PCI 4.2.1", "SC-12", "SC-17", where=lambda declared: declared.stores,
 )  # fmt: skip
 def stores(declared: Expected, seen: Seen) -> Judgement:
-    _process(seen)
+    _process(declared, seen)
     wrong = [f"the stores on disk are not in use: {why}" for why in read(seen["unused_stores"])]
     return Judgement(wrong, "the stores that the process reports as loaded")
 
@@ -133,7 +133,7 @@ def stores(declared: Expected, seen: Seen) -> Judgement:
     "PCI 7.2.5", "AC-6", "SC-39",
 )  # fmt: skip
 def account(declared: Expected, seen: Seen) -> Judgement:
-    process = _process(seen)
+    process = _process(declared, seen)
     status = process["status"]
     wrong = []
     if process["user"] != declared.user:
@@ -168,7 +168,7 @@ def group(declared: Expected, seen: Seen) -> Judgement:
     "AC-6", "SC-4", "SC-39",
 )  # fmt: skip
 def sandbox(declared: Expected, seen: Seen) -> Judgement:
-    process = _process(seen)
+    process = _process(declared, seen)
     wrong = []
     if not process["root_read_only"]:
         wrong.append("the process can write to the root file system (ProtectSystem)")
@@ -184,7 +184,7 @@ def sandbox(declared: Expected, seen: Seen) -> Judgement:
     "164.312(a)(2)(iv)", "SC-28",
 )  # fmt: skip
 def writes(declared: Expected, seen: Seen) -> Judgement:
-    found = _process(seen)["written"]
+    found = _process(declared, seen)["written"]
     wrong = [f"the process writes to {several(found)}"] if found else []
     return Judgement(wrong, "open files of the running process")
 
@@ -194,7 +194,7 @@ def writes(declared: Expected, seen: Seen) -> Judgement:
     "CM-6", "SI-7",
 )  # fmt: skip
 def options(declared: Expected, seen: Seen) -> Judgement:
-    has, wanted = _process(seen)["arguments"], list(declared.command)
+    has, wanted = _process(declared, seen)["arguments"], list(declared.command)
     more = [
         _name(item) or "an argument that is not an option" for item in has if item not in wanted
     ]
@@ -239,7 +239,7 @@ _OPEN = re.compile(
     "PCI 2.2.6", "SC-4", "SI-11",
 )  # fmt: skip
 def dumps(declared: Expected, seen: Seen) -> Judgement:
-    process = _process(seen)
+    process = _process(declared, seen)
     arguments = process["arguments"]
     wrong = _lacking(arguments, _DUMPS)
     if process["core"] != ["0", "0"]:
@@ -256,7 +256,7 @@ def dumps(declared: Expected, seen: Seen) -> Judgement:
     "PCI 2.2.4", "PCI 2.2.6", "CM-7", "SC-39",
 )  # fmt: skip
 def attach(declared: Expected, seen: Seen) -> Judgement:
-    arguments = _process(seen)["arguments"]
+    arguments = _process(declared, seen)["arguments"]
     wrong = _lacking(arguments, _ATTACH)
     wrong += [
         f"{_name(item)} gives access to the JVM" for item in arguments if _OPEN.fullmatch(item)
@@ -279,7 +279,7 @@ _SECRET = re.compile(
     "PCI 2.2.6", "CM-7",
 )  # fmt: skip
 def environment(declared: Expected, seen: Seen) -> Judgement:
-    names = _process(seen)["environment"]
+    names = _process(declared, seen)["environment"]
     wrong = [
         f"{name} is set" for name in names if _ADDING.fullmatch(name) or _SECRET.fullmatch(name)
     ]
@@ -315,7 +315,7 @@ def ports(declared: Expected, seen: Seen) -> Judgement:
     "PCI 8.3.2", "SI-11", where=lambda declared: _REDACTION in declared.started_with,
 )  # fmt: skip
 def redacted(declared: Expected, seen: Seen) -> Judgement:
-    _process(seen)
+    _process(declared, seen)
     wanted, recorded = declared.started_with[_REDACTION], read(seen["started_with"])
     wrong = (
         []

@@ -204,8 +204,8 @@ def _issuer(at: Meeting) -> Iterator[str]:
     issuers = at.declared.issuers.get(at.port.listener.authority)
     if not issuers:
         raise CouldNotLook(
-            f"the certificate of CA {at.port.listener.authority} is not readable on this machine: "
-            "get the current CA directory from version control"
+            f"the certificate of CA {at.port.listener.authority} is not readable on the "
+            "operator's machine: get the current CA directory from version control"
         )
     leaf = _certificate(at.answer)
     for issuer in issuers:
@@ -278,8 +278,8 @@ def _refused(answer: Mapping[str, Any], what: str) -> bool:
     """:raises CouldNotLook: when what happened could mean either."""
     if answer["let_in"] not in (True, False):
         raise CouldNotLook(
-            f"neither accepted nor rejected {what}: {answer['why']}; check the service's log, then "
-            "run again"
+            f"the service neither accepted nor rejected {what}: {answer['why']}; check its log, "
+            "then run again"
         )
     return not answer["let_in"]
 

@@ -76,7 +76,7 @@ def _time(name: str) -> TimeSource:
     if not found.keeper:
         raise CouldNotLook(
             f"neither chronyd nor systemd-timesyncd synchronizes the clock of {name}: enable one "
-            "of them, with the servers in hardening_time_servers"
+            "of them, and configure it with the NTP servers that hardening_time_servers lists"
         )
     return found
 

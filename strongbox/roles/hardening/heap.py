@@ -46,10 +46,8 @@ def named(hosts: Mapping[str, HardenedHost], name: str) -> str:
 def check(node: HardenedHost, seen: Process) -> None:
     """:raises OperatorError: when the dump cannot be made, or must not."""
     if seen.exposed:
-        raise OperatorError(
-            f"a heap dump would not be encrypted: {seen.exposed}; run deploys/site.py to unlock "
-            "and mount the encrypted volume first"
-        )
+        # The guard's message has the remedy.
+        raise OperatorError(f"a heap dump would not be encrypted: {seen.exposed}")
     if not seen.pid:
         raise OperatorError(
             f"{node.unit} is not running, so there is no heap to dump: start it first"

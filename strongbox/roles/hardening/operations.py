@@ -48,7 +48,7 @@ _DIE = 'die() { echo "$(uname -n): $1" >&2; exit 1; }; '
 def _planned(settings: HardeningSettings, seen: Kernel) -> Steps:
     """What has to change; stops the run when something is refused."""
     if refused := plan.refusals(settings, seen, system().crash_kernel):
-        raise refuse("; ".join(refused))
+        raise refuse("\n    ".join(refused))
     return plan.steps(settings, seen, system().takes_cores)
 
 
@@ -231,8 +231,8 @@ def heap_dump(node: HardenedHost, spared: Callable[[], None]) -> Commands:
             spared()
         except OperationError as error:
             why = (
-                f"no heap dump: it pauses {node.unit}, which is no safer now than a restart; run "
-                "again when this is resolved"
+                f"no heap dump was taken: a dump pauses {node.unit}, so it requires that a restart "
+                "would be safe. The restart check reports"
             )
             raise refuse(f"{why}:\n    {error}") from None
     minutes = node.settings.heap_dump_minutes

@@ -59,15 +59,18 @@ def _subject(text: str) -> str:
     shown, text = text[:80], text.removeprefix("subject=")
     if strange := [name for name in _NAMED.findall(text) if name and name not in _KNOWN]:
         raise ValueError(
-            f"{shown!r} has the attribute {strange[0]}, which is not supported: request a "
-            "certificate without it"
+            f"{shown!r} has the attribute {strange[0]}, which is not supported: write the "
+            "subject as `openssl x509 -noout -subject -nameopt RFC2253 -in FILE` prints it. If "
+            "that shows the same attribute, request a certificate without it"
         )
     try:
         name = x509.Name.from_rfc4514_string(text, _READ)
     except ValueError as error:
         if reason := str(error):  # it could be read
             raise ValueError(
-                f"{shown!r}: {reason}: request a certificate with a valid subject"
+                f"{shown!r} is not a valid subject ({reason}): write it as `openssl x509 -noout "
+                "-subject -nameopt RFC2253 -in FILE` prints it. If that is the same, request a "
+                "certificate with a valid subject"
             ) from None
         name = x509.Name([])
     if not name.rdns:
@@ -103,7 +106,8 @@ def _claimed(values: tuple[str, ...]) -> tuple[str, ...]:
     for value in values:
         if not value.isprintable() or value != value.strip() or not value:
             raise ValueError(
-                f"{value[:80]!r} is not a valid token claim value: copy it as `check.py` prints it"
+                f"{value[:80]!r} is empty, or has surrounding spaces or non-printable characters: "
+                "write the claim's value as `check.py` in the application's bundle prints it"
             )
     return values
 

@@ -61,8 +61,8 @@ def informed(question: dict[str, Any]) -> dict[str, Any]:
             return question | {"servers": servers}
         time.sleep(_PAUSE_S)
     raise OSError(
-        "no reachable broker has caught up with the metadata log: check that the brokers are "
-        "running and reach the controllers, then run again"
+        "no reachable broker has caught up with the metadata log (the brokers may still be "
+        "starting, or cannot reach the controllers)"
     )
 
 

@@ -71,7 +71,8 @@ class Joined(Settings):
     def _agree(self) -> Self:
         if bool(self.zookeeper) == bool(self.controllers):
             raise ValueError(
-                "needs either 'zookeeper' or 'controllers': copy it as `strongbox adopt` prints it"
+                "needs either 'zookeeper' or 'controllers', but not both: copy kafka_joins as "
+                "`strongbox adopt` prints it"
             )
         if bool(self.protocol) != bool(self.zookeeper):
             raise ValueError(

@@ -24,8 +24,8 @@ _WORD = re.compile(r"[A-Za-z0-9._~/:@+-]{1,200}")
 def _url(value: str) -> str:
     if not _URL.fullmatch(value):
         raise ValueError(
-            f"{value[:80]!r} is not an https URL: copy it from the identity provider's "
-            "ISSUER/.well-known/openid-configuration"
+            f"{value[:80]!r} is not an https URL of only letters, digits and ._~/:=&?-: copy it "
+            "from the identity provider's ISSUER/.well-known/openid-configuration"
         )
     return value
 
@@ -121,7 +121,8 @@ class Provider(Settings):
         if not (self.audience or self.scope):
             raise ValueError(
                 "without an 'audience', tokens for any other service would be accepted: set "
-                "'scope' to a scope that is granted only for Kafka"
+                "'audience' to the tokens' `aud` claim or, if they have none, set 'scope' to a "
+                "scope that is granted only for Kafka"
             )
         return self
 

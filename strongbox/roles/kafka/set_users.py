@@ -132,8 +132,8 @@ def change(question: dict[str, Any], wanted: Passwords) -> None:
     while any(look(question, wanted)):
         if time.monotonic() > ends:
             raise FrameError(
-                "the broker accepted the new SCRAM passwords, but logins with them still fail: "
-                "check its server.log, then run again"
+                f"the broker accepted the change, but it had not taken effect after {_SETTLES_S:g} "
+                "s: check the broker's server.log, then run again"
             )
         time.sleep(_PAUSE_S)
 
