@@ -149,8 +149,7 @@ def standing(cluster: Cluster, back: bool) -> Standing:
             left = left_over(ask, seen)
         except FrameError as error:
             raise OperationError(
-                f"the partition assignment could not be read from the brokers: {error}. Check "
-                "that the old and new brokers are running, then run again"
+                f"the partition assignment could not be read from the brokers: {error}"
             ) from None
         have = {id_ for item in seen.partitions.values() for id_ in item.replicas}
         found = Standing(
@@ -316,8 +315,7 @@ def gone(cluster: Cluster) -> Wanted:
         known = patiently(partial(registered, relay(name, question)), DIES_S)
     except FrameError as error:
         raise OperationError(
-            f"the registered brokers could not be read from the controllers: {error}. Check that "
-            "the controllers are running, then run again"
+            f"the registered brokers could not be read from the controllers: {error}"
         ) from None
     return replace(_anywhere(cluster), off=known - cluster.broker_names.keys())
 

@@ -94,7 +94,7 @@ def staff(**changes):
                 ({"keys": "https://a.example/certs,https://b.example"}, "is not an https URL"),
                 ({"issuer": "login.example.com"}, "is not an https URL"),
                 ({"audience": "kafka,mail"}, "is not one word"),
-                ({"person_client": None}, "set auth to 'oidc', and 'person_client'"),
+                ({"person_client": None}, "set 'auth' to 'oidc', and set 'person_client'"),
                 ({"secret": "x"}, "Extra inputs"),
             )
         ),

@@ -130,7 +130,7 @@ def test_keys_that_are_not_disabled(site, monkeypatch):
         ("vault:a/b", {"vault_address": "https://[::1]"},
          "no Vault token in /none: log in with `vault login`, or name another file with --token"),
         ("vault:a/b", {"vault_address": "https://[::1]", "vault_ca_file": "/none"},
-         "/none: No such file or directory: the file is needed on this machine too"),
+         "/none: No such file or directory: .* The file is needed on this machine too"),
     ):  # fmt: skip
         with pytest.raises(DisablingError, match=reason):
             disabling.find(MessagesSettings(**settings), key, 0, "/none")

@@ -197,12 +197,13 @@ class AddedListener(Settings):
             raise ValueError("auth 'oidc' and 'provider' require each other: set both or neither")
         if self.people and not (self.provider and self.provider.person_client):
             raise ValueError(
-                "'people' log in with OIDC tokens: set auth to 'oidc', and 'person_client' in "
+                "'people' requires OIDC login: set 'auth' to 'oidc', and set 'person_client' in "
                 "'provider'"
             )
         if both := sorted({*self.people} & self.applications.keys()):
             raise ValueError(
-                f"{both[0]} is a domain in 'people': give the application another name"
+                f"{both[0]} is a domain in 'people' and also a name in 'applications': rename the "
+                "application"
             )
         for name, item in self.applications.items():
             if bool(item.value) != (self.auth == "oidc") or bool(item.subject) == bool(item.value):
@@ -408,19 +409,20 @@ class KafkaSettings(ServiceSettings):
             if (port := self._added(name).advertised_port) > 65535:
                 raise ValueError(
                     f"kafka_listeners: {name} is advertised with port {port}, which exceeds 65535: "
-                    "correct 'advertised'"
+                    "use a lower port in 'advertised', where {id} stands for kafka_broker_id"
                 )
         for name, number in self.joins.listeners.items() if self.joins else ():
             if number in ports:
                 raise ValueError(
                     f"kafka_joins: {name} has port {number}, which the new brokers use for "
-                    f"{ports[number]}: give that listener another port (kafka_internal_port, "
-                    "kafka_client_port, kafka_listeners)"
+                    f"{ports[number]}: give {ports[number]} another port (kafka_internal_port, "
+                    "kafka_client_port or kafka_listeners)"
                 )
             if name in ports.values():
                 raise ValueError(
                     f"kafka_joins: {name} is also the name of a listener of the new brokers: "
-                    "rename one of the two"
+                    "rename it in kafka_listeners or, if it is INTERNAL or CLIENT, on the old "
+                    "brokers and in kafka_joins"
                 )
         if self.joins and self.client_auth == "none":
             raise ValueError(

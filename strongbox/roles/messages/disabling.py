@@ -51,7 +51,7 @@ class KmsKey:
         if state not in {"Enabled", "Disabled"}:
             raise DisablingError(
                 f"{arn} cannot be disabled, as it is in state {state}: only an enabled key can; "
-                "check it with `aws kms describe-key`"
+                f"check it with `aws kms describe-key --region {self._region} --key-id {arn}`"
             )
 
     def ends(self, version: str) -> bool:
@@ -79,7 +79,9 @@ class KmsKey:
         from botocore.exceptions import ClientError
 
         remedies = {
-            "AccessDeniedException": "use credentials of the key's account that its policy allows",
+            "AccessDeniedException": (
+                f"use credentials of the key's AWS account that may call kms:{action} on this key"
+            ),
             "NotFoundException": (
                 "there is no such key: check the key's name against messages_topics"
             ),
@@ -103,8 +105,8 @@ class VaultKey:
         namespace = settings.vault_namespace.strip("/")
         self._path = "/".join(filter(None, (namespace, mount, "keys", name)))
         by_hand = (
-            f"when `{_KEYS}` shows no such version in any topic, run "
-            f"`vault write {self._path}/config min_decryption_version=…`"
+            f"once `{_KEYS}` shows no topic with the versions to disable, run "
+            f"`vault write {self._path}/config min_decryption_version=OLDEST_VERSION_TO_KEEP`"
         )
         if not settings.vault_address:
             raise DisablingError(f"messages_vault_address is not set: set it, or, {by_hand}")
@@ -114,8 +116,8 @@ class VaultKey:
             authority = certificates(settings.vault_ca_file, "messages_vault_ca_file")
         except CustodyError as error:
             raise DisablingError(
-                f"{error}: the file is needed on this machine too, to verify Vault's TLS "
-                "certificate"
+                f"{error}. The file is needed on this machine too, at the same path as on the "
+                "applications' machines"
             ) from None
         self._client = VaultClient(
             settings.vault_address.rstrip("/"),

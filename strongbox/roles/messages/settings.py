@@ -69,7 +69,7 @@ def _url(value: str) -> str:
     except ValueError:
         usable = False
     if value and not usable:
-        raise ValueError("must be a URL such as https://HOST:PORT")
+        raise ValueError("must be a URL such as https://HOST:PORT (http only for localhost)")
     return value
 
 
@@ -198,8 +198,9 @@ class MessagesSettings(RoleSettings):
             for mirror in topic.mirrors:
                 if name.endswith("*") or mirror in full:
                     raise ValueError(
-                        f"messages_topics: {mirror} cannot mirror {name}: both must be full topic "
-                        "names without '*', each declared once"
+                        f"messages_topics: {mirror} cannot mirror {name}: only a topic without '*' "
+                        "can have 'mirrors', and a mirror's name may appear only once in "
+                        "messages_topics"
                     )
                 full.add(mirror)
             for scheme, _, key_id in (key.partition(":") for key in topic.keys):

@@ -69,6 +69,7 @@ def _missing(known: _Keys, writer: str, private: bytes) -> _Keys:
     if not isinstance(key, ec.EllipticCurvePrivateKey) or key.curve.name != "secp256r1":
         raise SigningKeyError(
             f"the signing key of {writer} is not an unencrypted P-256 private key in PEM: "
-            "restore it, or delete it to have a new one created"
+            "restore its writer.pem (in its client bundle or, for a connector, on the workers), or "
+            "delete that file to get a new key, for which its readers need new settings"
         )
     return [] if as_text(key.public_key()) in map(as_text, known) else [key.public_key()]

@@ -74,7 +74,7 @@ def copied_anew(
                 gevent.sleep(1)
     raise OperationError(
         "the controllers have not written all metadata to ZooKeeper: check the active controller's "
-        "server.log, then run again. Nothing was changed"
+        "server.log, then run again"
     )
 
 

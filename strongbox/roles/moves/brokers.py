@@ -113,7 +113,7 @@ class Relay:
         """
         found = self.ask(frames).values()
         if problems := [item for item in found if isinstance(item, str)]:
-            raise FrameError("; ".join(problems))
+            raise _no_answer(problems)
         return [answer for some in found for answer in some if isinstance(answer, bytes)]
 
     def disks(self, servers: Iterable[str]) -> dict[str, list[Folder]]:
@@ -127,7 +127,7 @@ class Relay:
         }
         if left := [server for server in asked if server not in found]:
             if not self.old:
-                raise FrameError("; ".join(str(asked[server]) for server in left))
+                raise _no_answer(asked[server] for server in left)
             # They end the connection at a question that they do not know.
             told = self.answers({server: [describe_log_dirs(old=True)] for server in left})
             found |= {
@@ -170,6 +170,14 @@ class Seen:
         return {id_: Broker(size or usual, self.racks.get(id_)) for id_, size in sizes.items()}
 
 
+def _no_answer(reasons: Iterable[object]) -> FrameError:
+    """:param reasons: one for each server, beginning with its address."""
+    return FrameError(
+        f"no answer from {'; '.join(map(str, reasons))}. Check that Kafka is running and reachable "
+        "there, then run again"
+    )
+
+
 def look(relay: Relay) -> Seen:
     """
     :raises FrameError: when the brokers could not tell.
@@ -177,7 +185,7 @@ def look(relay: Relay) -> Seen:
     told = relay.ask({server: [describe_cluster([])] for server in relay.servers}).values()
     answers = [metadata(item[0]) for item in told if not isinstance(item, str)]
     if not answers:
-        raise FrameError("; ".join(map(str, told)))
+        raise _no_answer(told)
     # One that has just started may know less than the others.
     found = max(answers, key=lambda item: len(item.brokers))
     addresses = found.brokers
@@ -185,7 +193,7 @@ def look(relay: Relay) -> Seen:
     if controller is None:
         raise FrameError(
             "there is no active controller: check that the KRaft controllers or ZooKeeper are "
-            "running"
+            "running, then run again"
         )
     # First, as what arrives in between would seem to have more copies than it is to have.
     moving, leaving = under_way(relay.to(controller))

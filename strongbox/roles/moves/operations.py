@@ -41,7 +41,10 @@ def relay(name: str, question: str) -> Relay:
         try:
             return run_hidden(inventory.get_host(name), command, frames)
         except Unanswered as error:
-            raise FrameError(f"{name} could not query the brokers: {error}; run again") from None
+            raise FrameError(
+                f"{name} could not query the brokers: {error}. Check that host and the SSH "
+                "connection to it, then run again"
+            ) from None
 
     asked = json.loads(question)
     return Relay(run, asked["servers"], old=not asked["keystore"])
@@ -71,8 +74,7 @@ def moved(ask: Relay, wanted: Wanted) -> Commands:
         found = work.patiently(partial(outlook.outlook, ask, wanted), work.DIES_S)
     except FrameError as error:
         raise OperationError(
-            f"the brokers could not report the partition assignment: {error}. Check that the "
-            "brokers are running, then run again"
+            f"the brokers could not report the partition assignment: {error}"
         ) from None
     if refused := outlook.problems(found):
         raise OperationError("\n    ".join([*refused, "Nothing was changed."]))

@@ -163,8 +163,9 @@ def _arrive(relay: Relay, found: Outlook) -> Iterator[str]:
                 went_on = time.monotonic()
             elif left and time.monotonic() > went_on + _PATIENCE_S:
                 raise FrameError(
-                    f"{few(sorted(left))}: the broker stopped copying to another disk: see its "
-                    "log (server.log), check that disk for errors and free space, and run again"
+                    f"{found.wanted.called([id_])} stopped copying {few(sorted(left))} to "
+                    f"{', '.join(sorted({*left.values()}))}: check that broker's server.log, check "
+                    "the target disk for errors and free space, then run again"
                 )
             if left and time.monotonic() > told_at + _TELL_S:
                 told_at = time.monotonic()
@@ -186,8 +187,9 @@ def forget(relay: Relay, wanted: Wanted) -> Iterator[str]:
         while runs := {*(seen := patiently(partial(look, relay))).addresses} & {*wanted.off}:
             if time.monotonic() > ends:
                 raise FrameError(
-                    f"{wanted.called(runs)}: Kafka is still running, but the host is unreachable: "
-                    "stop and disable it there (sudo systemctl disable --now kafka), and run again"
+                    f"{wanted.called(runs)}: Kafka is still running, and this run could not stop "
+                    "it: stop and disable it there (sudo systemctl disable --now kafka), and run "
+                    "again"
                 )
             gevent.sleep(_PAUSE_S)
     if (late := patiently(partial(_late, relay, wanted))).goal:
