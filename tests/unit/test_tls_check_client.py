@@ -189,7 +189,7 @@ def without_signing_key(bundle):
         (no_authority, "truststore.pem is not a PEM file in UTF-8"),
         (no_type, "truststore.pem is PEM, but ssl.truststore.type is not"),
         (older_key, "keystore.pem is not PKCS#8"),
-        (no_certificate, "keystore.pem has no certificate"),
+        (no_certificate, "there is no certificate in"),
         (issuer_first, "is not the key of the first certificate in"),
         (another_key, "key.pem is not the key of"),
         (encrypted_key, "key.pem cannot be read\n      set ssl.key.password"),
@@ -273,9 +273,9 @@ TRUSTSTORE = "ssl.truststore.location="
         (written(TRUSTSTORE, f"{TRUSTSTORE}~"), "write the full path"),
         (written(TRUSTSTORE, f'{TRUSTSTORE}"'), "write the path alone"),
         (written(f"{TRUSTSTORE}/", TRUSTSTORE), "starts at the client's working directory, now /"),
-        (written("type=PEM", "type=pem"), "set it to PEM"),
+        (written("type=PEM", "type=pem"), "store.type=PEM"),
         (written(TRUSTSTORE, f"ssl.truststore.password=x\n{TRUSTSTORE}"), "Java refuses for PEM"),
-        (written(TRUSTSTORE, f"ssl.key.password=x\n{TRUSTSTORE}"), "has no password"),
+        (written(TRUSTSTORE, f"ssl.key.password=x\n{TRUSTSTORE}"), "is not encrypted"),
         (written("=https", "=none"), "is 'none', which the client does not know"),
     ],
 )
@@ -295,7 +295,7 @@ def test_java_s_properties_are_read_as_java_does(bundle, change, said):
         (saved(LIBRDKAFKA, "utf-8-sig"), "byte-order mark save it again without one"),
         (written("=ssl", " ssl", LIBRDKAFKA), "has no '=' in line 4"),
         (written("=https", "=", LIBRDKAFKA), "is '', which the client does not know"),
-        (written("ssl.certificate.location", "#", LIBRDKAFKA), "the properties has no certificate"),
+        (written("ssl.certificate.location", "#", LIBRDKAFKA), "no certificate in the properties"),
     ],
 )
 def test_librdkafka_s_properties_are_read_as_its_clients_do(bundle, change, said):

@@ -128,9 +128,9 @@ def _read(path: Path) -> list[Rule]:
             "log-redaction`)"
         ) from None
     except (yaml.YAMLError, ValueError) as error:
+        said = " ".join(str(error).split()).replace('in "<unicode string>",', "at")
         raise RuleError(
-            f"{path}: {' '.join(str(error).split())}: correct the YAML (see `strongbox help "
-            "log-redaction`)"
+            f"{path}: {said}: correct the YAML (see `strongbox help log-redaction`)"
         ) from None
     try:
         return TypeAdapter(list[Rule]).validate_python(content)

@@ -46,9 +46,9 @@ def _refuse_older(found: Manifest, trusted: list[Authority]) -> None:
     for item in found.trusted if trusted else ():
         if item not in trusted and item.generation < trusted[-1].generation:
             raise ManifestError(
-                f"{item.path} is in use, but the host has replaced it with the newer CA "
-                f"generation g{trusted[-1].generation}: restore the newest copy of the CA "
-                "directory (git pull)"
+                f"{item.path} is not retired in the CA directory, but the host has replaced it "
+                f"with the newer CA generation g{trusted[-1].generation}: get the newest copy of "
+                "the CA directory (git pull)"
             )
 
 

@@ -52,7 +52,7 @@ def validate(proof: Proof, claim: str) -> None:
         if name in (_SHARED | {claim}) - _SUBJECTS or value == f"{{{name}}}":
             raise ValueError(
                 f"application_proof: {name} = {value} does not tell an application's token from a "
-                "user's: choose a claim from the table in `strongbox help oidc`"
+                "user's: use the value under 'Settings for each provider' in `strongbox help oidc`"
             )
 
 

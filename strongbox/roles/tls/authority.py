@@ -112,7 +112,8 @@ class Authority:
         if now < start:
             raise AuthorityError(
                 f"CA {self.name} g{self.generation} is not valid before {start:%Y-%m-%d %H:%M} "
-                "UTC: check this machine's clock"
+                f"UTC, but this machine's clock says {now:%Y-%m-%d %H:%M %Z}: correct the clock, "
+                "or wait until then"
             )
         return self
 
@@ -130,8 +131,8 @@ class _Generations(dict[AuthorityName, tuple["Authority", ...]]):
 
 def _missing(which: str, folder: Path) -> AuthorityMissing:
     return AuthorityMissing(
-        f"{which} in {folder}: restore them from a backup, or, for a new cluster only, create "
-        "them with `strongbox ca init`"
+        f"{which} in {folder}: restore the CA directory from Git or a backup, or correct "
+        "tls_ca_dir; for a new cluster only, create the CAs with `strongbox ca init`"
     )
 
 
@@ -292,7 +293,7 @@ def _read_certificate(
     wanted = authority_subject(cluster, name, generation)
     if certificate.subject != wanted or not constraints.ca:
         raise AuthorityError(
-            f"{path} is the certificate of {certificate.subject.rfc4514_string()}, not of "
+            f"{path} is the certificate of {certificate.subject.rfc4514_string()}, not of the CA "
             f"{wanted.rfc4514_string()}: restore the right one from a backup"
         )
     return certificate
@@ -332,7 +333,8 @@ class Keyring:
                 raise WrongPassphrase(str(key))
             if keys.spki_sha256(key) != keys.spki_sha256(authority.certificate):
                 raise AuthorityError(
-                    f"{path} is not the key of its certificate: restore both from the same backup"
+                    f"{path} is not the key of its certificate {authority.path.name}: restore both "
+                    "from the same backup"
                 )
             return key
 

@@ -80,6 +80,13 @@ _RENEW = "ask for a new bundle (`strongbox client --renew`)"
 _SIGNED = f"{_RENEW}, or your corporate CA for a new certificate if it has signed this one"
 _PLACE = "compare bootstrap.servers, security.protocol and ssl.* with the bundle"
 _OPERATOR = "ask the cluster's operator"
+_NEW_MESSAGES = f"{_OPERATOR} for a new file (`strongbox messages settings NAME`)"
+# Java's settings that hold PEM in the properties themselves.
+_INLINE = {
+    "ca": "ssl.truststore.certificates",
+    "certificate": "ssl.keystore.certificate.chain",
+    "key": "ssl.keystore.key",
+}
 _SILENT = (
     f"it accepts connections, but does not answer in {_ANSWERED_S} s",
     f"{_OPERATOR}: the broker may hang",
@@ -137,14 +144,13 @@ def name_of(path: Path, settings: Mapping[str, str]) -> str:
 def check_messages(path: Path) -> str:
     try:
         settings = of_librdkafka(check_file(path).decode("utf-8-sig"))
+    except UnicodeError:
+        raise Problem("it is not UTF-8", "save it again as UTF-8") from None
     except ValueError as error:
-        raise Problem(
-            f"{path} {error}", "`strongbox messages settings` prints the whole file"
-        ) from None
+        what, _, remedy = str(error).partition(": ")
+        raise Problem(f"it {what}", remedy) from None
     if not settings.get("strongbox.domain"):
-        raise Problem(
-            "strongbox.domain is not set", "`strongbox messages settings` prints the whole file"
-        )
+        raise Problem("strongbox.domain is not set", _NEW_MESSAGES)
     for name, value in settings.items():
         if name.endswith(".file"):
             check_file(Path(value))
@@ -167,7 +173,8 @@ def pem_in(settings: Mapping[str, str], name: str) -> str:
     if for_java(settings):
         if settings.get(f"{store}.type") != "PEM":
             if "-----BEGIN " in text:
-                raise Problem(f"{file or name} is PEM, but {store}.type is not", "set it to PEM")
+                what = f"{file or _INLINE[name]} is PEM, but {store}.type is not"
+                raise Problem(what, f"set {store}.type=PEM")
             return opened(file, password) if file else ""
         if f"{store}.password" in settings:
             raise Problem(f"{store}.password is set, which Java refuses for PEM", "remove it")
@@ -261,7 +268,8 @@ def show(made: ssl.SSLContext, settings: Mapping[str, str]) -> None:
             remedy = f"put what `openssl pkcs8 -topk8 -nodes -in {of_key}` prints in its place"
             raise Problem(f"the key in {of_key} is not PKCS#8, and Java reads no other", remedy)
         if password and "BEGIN PRIVATE" in key:
-            raise Problem(f"the key in {of_key} has no password", "remove ssl.key.password")
+            what = f"the key in {of_key} is not encrypted, but ssl.key.password is set"
+            raise Problem(what, "remove ssl.key.password")
     try:
         with in_memory(chain.encode(), name) as first, in_memory(key.encode(), of_key) as second:
             # Without a password Python would ask for it.
@@ -280,11 +288,12 @@ def check_date(name: str, chain: str) -> None:
         remedy = (
             f"put the key's certificate and any intermediate CA certificates there, or {_SIGNED}"
         )
-        raise Problem(f"{name} has no certificate", remedy)
+        raise Problem(f"there is no certificate in {name}", remedy)
     # It has two times, from when and until when; from the year 2050 on they look different.
     for until in re.findall(rb"\x17\x0d(\d{12})Z", ssl.PEM_cert_to_DER_cert(first[0]))[1:2]:
         if until.decode() < time.strftime("%y%m%d%H%M%S", time.gmtime()):
-            raise Problem(f"{name} has expired (this machine's time is {today()})", _SIGNED)
+            what = f"the certificate in {name} has expired (this machine's time is {today()})"
+            raise Problem(what, _SIGNED)
 
 
 def servers(settings: Mapping[str, str]) -> list[str]:
@@ -369,7 +378,10 @@ def token(
     client, secret = (settings.get(f"sasl.oauthbearer.client.{of}", "") for of in ("id", "secret"))
     if not client or not secret or "YOUR-" in client + secret:
         if wanted and wanted[3][0].startswith("@"):
-            remedy = "run login.py, and there: python3 check.py $KAFKA_LOGIN/client.properties"
+            remedy = (
+                "run login.py, then in the shell that it starts: "
+                "python3 check.py $KAFKA_LOGIN/client.properties"
+            )
             raise Problem("nobody is logged in", remedy)
         remedy = "put the client ID and secret from the identity provider into the properties"
         raise Problem("the properties have no client ID and secret yet", remedy)
@@ -410,7 +422,7 @@ def explain_refusal(settings: Mapping[str, str]) -> None:
     """Raise Problem if the token's claims are the likely reason why a broker has refused it."""
     if found := settings.get("token.user.claims"):
         raise Problem(
-            f"it refuses the token, probably as a user's, because it has {found}",
+            f"it refuses the token, which looks like a user's because it has the claims {found}",
             f"{_OPERATOR} to set `application_proof` in the listener's provider",
         )
 
@@ -513,7 +525,7 @@ def check_topic(
     if topic not in found.operations:
         raise Problem("there is no such topic", f"{_OPERATOR} to create it")
     if any(part.leader < 0 for part in found.partitions):
-        raise Problem("one of its partitions has no leader", _OPERATOR)
+        raise Problem("one of its partitions has no leader", f"{_OPERATOR}: a broker may be down")
     reads, writes = (found.operations[topic] & bit for bit in (_READ, _WRITE))
     if not (reads if in_group else reads or writes):
         raise Problem("this client may not read it (no Read ACL)", allow())
