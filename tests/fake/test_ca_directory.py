@@ -198,4 +198,4 @@ def test_an_expired_successor_does_not_stand_in_for_a_rotation(host):
     host.run(0, passphrase=WORDS)
     long_ago = NOW - datetime.timedelta(days=9)
     new_authority.announce(ca_directory.load(host.ca), NAME, PASSPHRASE, long_ago, days=1)
-    host.changes_nothing(1, "has expired and cannot replace", passphrase=WORDS, steps=ANNOUNCE)
+    host.changes_nothing(1, "has expired: remove it and", passphrase=WORDS, steps=ANNOUNCE)

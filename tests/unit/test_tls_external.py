@@ -285,7 +285,7 @@ def test_an_issuer_for_other_purposes_is_refused(purpose):
     root = _plain(None)
     issuing = _plain(root, purpose)
     outside = External(FOLDER, "kafka1", (root.certificate,))
-    with pytest.raises(ExternalError, match="an issuer"):
+    with pytest.raises(ExternalError, match=r"a CA in its chain, (lacks|may not issue)"):
         outside.verified((issuing.sign(ASKED, NOW), issuing.certificate), NOW)
 
 

@@ -194,4 +194,4 @@ def test_a_login_that_the_provider_refuses_is_told(cluster, provider, tmp_path, 
     refused = "{redirect_uri}?error=access_denied&state={state}"
     monkeypatch.setattr(provider, "authorize", lambda query: refused.format(**query))
     result = log_in(made(cluster, provider, tmp_path, **PEOPLE), provider, "true")
-    assert (result.returncode, "does not log you in: access_denied" in result.stderr) == (1, True)
+    assert (result.returncode, "refused the login: access_denied" in result.stderr) == (1, True)

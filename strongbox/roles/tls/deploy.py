@@ -65,8 +65,8 @@ def refuse_strangers(certificates: HostCertificates, seen: Mapping[str, StoreObs
             raise CertificateError(
                 f"{certificates.name}: {base} {stranger}: put the newest copy of this cluster's "
                 f"CA directory into {authorities.folder}. If it is lost, or this host is moving "
-                "here from another cluster: strongbox help rotation. Nothing was changed on any "
-                "host"
+                "here from another cluster, see `strongbox help rotation`. Nothing was changed on "
+                "any host"
             )
     _authenticate(certificates, seen, authorities)
 

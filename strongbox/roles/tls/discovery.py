@@ -40,7 +40,8 @@ def discover(issuer: str, tokens: str, ca_file: str) -> dict[str, Any]:
     if problems:
         raise problems[0]
     raise Problem(
-        f"neither {issuer} nor {tokens} leads to the provider's discovery document",
+        f"cannot locate the OIDC discovery document: the issuer {issuer} is not an https:// URL, "
+        f"and the token endpoint {tokens} is not one of Entra ID or AD FS",
         "ask the cluster's operator to check `issuer` and `tokens` of the listener's provider",
     )
 

@@ -45,20 +45,19 @@ ROOTS = "trusted.pem"
 SERVER_PROFILE = "have the CA revoke it, and sign with a TLS server profile"
 
 
-def _signs(_: Policy, __: x509.Certificate, usage: x509.KeyUsage | None) -> None:
+def _signs(_: Policy, issuer: x509.Certificate, usage: x509.KeyUsage | None) -> None:
     if usage and not usage.key_cert_sign:
         raise ValueError(
-            "an issuer's key usages lack keyCertSign; have it signed by a CA whose certificate "
-            "has that usage"
+            f"{issuer.subject.rfc4514_string()}, a CA in its chain, lacks the key usage keyCertSign"
         )
 
 
-def _for_servers(_: Policy, __: x509.Certificate, usages: x509.ExtendedKeyUsage | None) -> None:
+def _for_servers(_: Policy, issuer: x509.Certificate, usages: x509.ExtendedKeyUsage | None) -> None:
     allowed = {ExtendedKeyUsageOID.SERVER_AUTH, ExtendedKeyUsageOID.ANY_EXTENDED_KEY_USAGE}
     if usages and not allowed & {*usages}:
         raise ValueError(
-            "an issuer's extended key usages lack serverAuth; have it signed by a CA that may "
-            "issue TLS server certificates"
+            f"{issuer.subject.rfc4514_string()}, a CA in its chain, may not issue TLS server "
+            "certificates (its extended key usages lack serverAuth)"
         )
 
 
@@ -241,6 +240,7 @@ def _has_key(certificate: x509.Certificate, public_key: str) -> bool:
 
 def _reason(error: VerificationError) -> str:
     text = str(error).removeprefix("validation failed: ").removeprefix("candidates exhausted: ")
+    text = text.replace("Python extension validator failed: ValueError: ", "")
     return text.partition(" (encountered processing")[0]
 
 
@@ -256,8 +256,9 @@ def roots(authorities: Path, now: datetime.datetime) -> Chain:
     except FileNotFoundError:
         return ()
     except (OSError, StoreError) as error:
+        reason = getattr(error, "strerror", None) or error
         raise ExternalError(
-            f"{path}: {error}: put the external CA's root certificates there, in PEM"
+            f"{path}: {reason}: put the external CA's root certificates there, in PEM"
         ) from None
     for item in found:
         # Its own signature protects nothing, so that an old one with SHA-1 does no harm.

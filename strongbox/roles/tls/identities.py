@@ -156,9 +156,10 @@ def _read(path: Path, name: re.Match[str]) -> Identity:
         data = path.read_bytes()
         certificate, *trusts = stores.read_pem(data)
     except (OSError, StoreError) as error:
+        reason = getattr(error, "strerror", None) or error
         raise IdentityError(
-            f"{path}: {error}: restore it from a backup, or remove it and issue the client's "
-            "bundle again"
+            f"{path}: {reason}: make this record of an issued certificate readable, restore it "
+            "from a backup, or remove it and issue the client's bundle again"
         ) from None
     told = dict(_TOLD.findall(decode(data, "replace")))
     # The record is not signed, and its values go into a bundle's configuration files.

@@ -110,8 +110,9 @@ class Login:
         if "code" not in self.came:
             why = self.came.get("error_description") or self.came.get("error", "no code came back")
             raise Problem(
-                f"the provider does not log you in: {why}",
-                "ask the identity provider's administrator",
+                f"the identity provider refused the login: {why}",
+                f"log in again, or ask the administrator of {self.issuer} whether you may use the "
+                f"OIDC client {self.client}",
             )
         self.ask(
             grant_type="authorization_code", code=self.came["code"], redirect_uri=here,
@@ -263,7 +264,7 @@ def run(login: Login, bundle: Path, given: argparse.Namespace) -> int:
                 return subprocess.run(command, env={**os.environ, **own}, check=False).returncode
             except OSError as error:
                 what = f"{command[0]} cannot be run: {error.strerror}"
-                raise Problem(what, "name it with its full path") from None
+                raise Problem(what, "give the full path of an executable file") from None
 
 
 def main() -> int:

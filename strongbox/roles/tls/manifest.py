@@ -194,8 +194,8 @@ class Manifest:
             label = keyring.label(item)
         except AuthorityError as error:
             raise type(error)(
-                f"{error}. Until then, {item.path.name} is not trusted: unless a wrong passphrase "
-                f"or a lost file explains this, {_RESTORE}"
+                f"{error}. {item.path.name} is not trusted until its key can be decrypted. If the "
+                f"passphrase is correct and no file was lost, {_RESTORE}"
             ) from None
         if label not in ("", key_label(self.authorities.cluster, self.name, item.generation)):
             raise ManifestError(f"{item.key_path} is a copy of another CA's key: {_RESTORE}")

@@ -163,7 +163,7 @@ def _make(
     except FileExistsError as error:
         raise AuthorityError(
             f"{error.filename2 or error.filename} appeared meanwhile: another command is creating "
-            "CAs; check its result first, with `strongbox ca show`"
+            "CAs; check its result first, with `strongbox ca show -i INVENTORY`"
         ) from None
     except OSError as error:
         raise AuthorityError(

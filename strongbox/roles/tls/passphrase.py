@@ -80,7 +80,7 @@ def require_strong(passphrase: Passphrase) -> None:
     """:raises SecretError: for a passphrase too short to protect new keys."""
     if len(passphrase.reveal()) < SHORTEST:
         raise SecretError(
-            f"the passphrase is shorter than {SHORTEST} characters: choose a longer one, "
+            f"the CA passphrase is shorter than {SHORTEST} characters: choose a longer one, "
             "for example the output of `openssl rand -base64 24`"
         )
 

@@ -147,7 +147,7 @@ def _trusted(store: Store, authorities: Authorities, now: datetime.datetime) -> 
     if own := [item for item in found if item in authorities.known()]:
         raise ExternalError(
             f"{store.issuers}: {own[0].subject.rfc4514_string()} is this cluster's own CA, whose "
-            "certificates other listeners accept: remove it"
+            "certificates other listeners accept: remove its certificate from that file"
         )
     # A company that is late with a new one shall not stop the renewal of everything else.
     return tuple(item for item in found if now <= item.not_valid_after_utc) or found

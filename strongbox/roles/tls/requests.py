@@ -64,8 +64,8 @@ def have_signed(
         if not chain:
             no_fault = "it is for another key" if outside.answer else "it is empty"
             raise SignerError(
-                f"the signer's response is not used, as {fault or no_fault}: correct the signer "
-                "in tls_external_signer (see `strongbox help external-ca`)"
+                f"the signer's response is not used, as {fault or no_fault}. The signer is set "
+                "in tls_external_signer; see `strongbox help external-ca` for what it must return"
             )
         outside = external.write_answer(outside, chain)
         if note := shorter_lifetime(chain[0], wanted):

@@ -140,8 +140,9 @@ def _to_replace(fleet: Fleet, authorities: Authorities) -> Sequence[AuthorityNam
     names = [name for name in fleet.settings.authority if name in authorities.generations]
     if not names:
         raise CertificateError(
-            f"{fleet.settings.as_written('rotate_ca')}: {fleet.first.cluster} has no CA of that "
-            f"name: choose from {', '.join(authorities.generations)}"
+            f"{fleet.settings.as_written('rotate_ca')}: {fleet.first.cluster} has no CA named "
+            f"{' or '.join(fleet.settings.authority)}: choose from "
+            f"{', '.join(authorities.generations)}"
         )
     fresh = now() - fleet.settings.fresh
     due = []
@@ -149,8 +150,9 @@ def _to_replace(fleet: Fleet, authorities: Authorities) -> Sequence[AuthorityNam
         successor, newest = authorities.successor(name), authorities.generations[name][-1]
         if successor and successor.certificate not in authorities.trusted(name, now()):
             raise CertificateError(
-                f"{successor.path} has expired and cannot replace anything as the next CA: remove "
-                "it and its key, then run again. Nothing was changed on any host"
+                f"{successor.path}, the new CA of an unfinished rotation, has expired: remove it "
+                f"and {successor.key_path.name}, then run again to create another. Nothing was "
+                "changed on any host"
             )
         if authorities.replacing(name):
             why = "this run continues the rotation to it; run again afterwards"
