@@ -305,7 +305,7 @@ def test_what_a_provider_lacks_is_one_line(
 def test_a_login_for_another_audience_is_told(cluster, provider, tmp_path):
     provider.claims["kafka-shell"] = {"aud": "graph"}
     result = log_in(made(cluster, provider, tmp_path, **PEOPLE), provider, "true")
-    assert "brokers may refuse this login, as its tokens are for graph" in result.stderr
+    assert "brokers may refuse this login, as its tokens have the audience graph" in result.stderr
 
 
 def test_a_port_in_use_and_an_unknown_command_are_told(cluster, provider, tmp_path):

@@ -80,8 +80,8 @@ def test_a_secret_goes_to_nobody_whom_the_provider_names(monkeypatch):
 
 CAUSES = {
     "the issuer {issuer}2, but brokers expect": {"iss": "{issuer}2"},
-    "for mail, but brokers expect the audience kafka": {"aud": "mail"},
-    "for nobody, but brokers expect": {"aud": None},
+    "the audience mail, but brokers expect the audience kafka": {"aud": "mail"},
+    "have no audience, but brokers expect": {"aud": None},
     "has already expired (this machine's time is": {"exp": 1700000000},
     "have azp = 9c1e, but brokers expect billing": {"azp": "9c1e"},
 }
@@ -102,7 +102,7 @@ def test_each_cause_is_one_line(cluster, provider, tmp_path, cause):
 
 def away(provider, bundle):
     provider.stop()
-    return "it cannot be reached: Connection refused"
+    return "the identity provider cannot be reached: Connection refused"
 
 
 def not_filled_in(provider, bundle):

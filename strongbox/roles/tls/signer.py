@@ -77,16 +77,17 @@ def _by_command(
                 code = process.wait(timeout_s)
             except subprocess.TimeoutExpired:
                 raise SignerError(
-                    f"{said} timed out after {timeout_s} s: check that command, or raise "
-                    f"{_SETTING}.timeout_s"
+                    f"the signer command {said} timed out after {timeout_s} s: check that it "
+                    f"reaches the CA and does not prompt for input, or raise {_SETTING}.timeout_s"
                 ) from None
             finally:
                 if process.returncode is None:
                     _end(process)
             if code:
                 raise SignerError(
-                    f"{said} failed with exit code {code}: {_last_words(errors)} (the command in "
-                    f"{_SETTING}: correct the cause, then run again)"
+                    f"the signer command {said} failed with exit code {code}: "
+                    f"{_last_words(errors)} (to see its full output, run {_SETTING}.command by "
+                    "hand with a CSR on standard input)"
                 )
             return _read(answer)
     except (OSError, ValueError) as error:

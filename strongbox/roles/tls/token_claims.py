@@ -70,19 +70,21 @@ def judged(
 
 
 def _check_audience(found: object, audience: str) -> None:
+    listed = found if isinstance(found, list) else [found]
+    has = f"the audience {', '.join(map(str, listed))}" if found else "no audience"
     if audience == NO_AUDIENCE:
         if found:
-            what = f"its tokens are for {found}, but brokers expect tokens without an audience"
+            what = f"its tokens have {has}, but brokers expect tokens without an audience"
             raise Problem(what, f"{_ASK_OPERATOR} to check `audience` of the listener's provider")
-    elif audience not in (found if isinstance(found, list) else [found]):
-        what = f"its tokens are for {found or 'nobody'}, but brokers expect the audience {audience}"
+    elif audience not in listed:
+        what = f"its tokens have {has}, but brokers expect the audience {audience}"
         raise Problem(
-            what, f"{_ASK_ADMINISTRATOR} to add it to `aud`, or request a scope that does"
+            what, f"{_ASK_ADMINISTRATOR} to add {audience} to `aud`, or request a scope that does"
         )
 
 
 def _check_times(claims: Mapping[str, Any]) -> None:
-    remedy = f"set the clock if it is wrong, or {_ASK_ADMINISTRATOR}"
+    remedy = f"set the clock if it is wrong, or {_ASK_ADMINISTRATOR} to check the provider's clock"
     if _seconds(claims, "exp") < time.time():
         raise Problem(f"its token has already expired (this machine's time is {today()})", remedy)
     _seconds(claims, "iat")

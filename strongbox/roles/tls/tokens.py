@@ -13,7 +13,7 @@ from collections.abc import Mapping
 from http.client import HTTPException
 from typing import Any
 from urllib.error import HTTPError, URLError
-from urllib.parse import urlencode
+from urllib.parse import urlencode, urlsplit
 from urllib.request import Request, urlopen
 
 from strongbox.roles.common.frames import AUTHENTICATE, Ask, FrameError
@@ -79,11 +79,14 @@ def ask_provider(
         why = error.reason if isinstance(error, URLError) else error
         if isinstance(why, ssl.SSLCertVerificationError):
             raise _untrusted(why, authorities) from None
-        what = f"it cannot be reached: {getattr(why, 'strerror', None) or why}"
-        raise Problem(what, "allow the connection in the firewalls") from None
+        raise Problem(
+            f"the identity provider cannot be reached: {getattr(why, 'strerror', None) or why}",
+            f"check that {urlsplit(url).netloc} is up, and that DNS and the firewalls let this "
+            "machine reach it",
+        ) from None
     except (ValueError, HTTPException):
         raise Problem(
-            "it does not answer like an OIDC provider",
+            f"{urlsplit(url).netloc} does not answer like an OIDC provider",
             "check the provider's URL (sasl.oauthbearer.token.endpoint.url in the properties)",
         ) from None
 

@@ -85,8 +85,9 @@ def advance_authorities(
     if other := [name for name in hosts if advances and not service(name).uses_stores]:
         raise OperationError(
             f"{', '.join(other)}: the service there may not have loaded the keystores and "
-            "truststores on disk, so no CA is replaced: restart it when the cluster stays "
-            "available without it, then run again"
+            "truststores on disk, so the CA rotation cannot continue: restart Kafka or ZooKeeper "
+            "there with systemctl, one host at a time and only if the cluster stays available "
+            "without it, then run again"
         )
     for name, item in found.items():
         for number, stage in item.changes():

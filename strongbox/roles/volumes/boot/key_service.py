@@ -146,11 +146,11 @@ def asked_for(connection: socket.socket) -> str:
     :raises Refused: when the other side is not root's, or not systemd-cryptsetup.
     """
     packed = connection.getsockopt(socket.SOL_SOCKET, socket.SO_PEERCRED, struct.calcsize("3i"))
-    _, uid, _ = struct.unpack("3i", packed)
+    pid, uid, _ = struct.unpack("3i", packed)
     if uid != os.geteuid():
         raise Refused(
             f"user {uid} asked for a key: only root may request volume keys; if this is "
-            "unexpected, find out which process of that user connected"
+            f"unexpected, investigate that user's process {pid}, which sent the request"
         )
     address = connection.getpeername()
     found = _PEER.fullmatch(address) if isinstance(address, bytes) else None

@@ -120,10 +120,10 @@ def _headers(hosts: Hosts) -> dict[VolumeKeys, Header]:
 def _named(hosts: Hosts, name: str, setting: str) -> VolumeKeys:
     volumes = {volume.name: volume for keys in hosts.values() for volume in keys.volumes}
     if name not in volumes:
-        there = ", ".join(sorted(volumes)) or "there are none"
+        there = ", ".join(sorted(volumes)) or "none"
         raise OperationError(
             f"volumes_{setting} is {name!r}, which is not a declared LUKS volume: run with --data "
-            f"volumes_{setting}=HOST/VOLUME ({there})"
+            f"volumes_{setting}=HOST/VOLUME (declared volumes: {there})"
         )
     return volumes[name]
 

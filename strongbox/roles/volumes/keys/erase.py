@@ -46,14 +46,15 @@ def check(volume: VolumeKeys, found: Header) -> None:
     check_disk(volume, found)
     if found.signature not in ("", "crypto_LUKS"):
         raise OperatorError(
-            f"{volume.device} holds {found.signature}, not only LUKS, so it is not erased: check "
-            "that volumes_erase_confirm names the right disk; if it does, sanitize the disk with "
-            "another tool"
+            f"{volume.device} ({volume.name}) holds {found.signature}, which erasing LUKS keys "
+            "would not destroy, so nothing was erased: check that volumes_erase_confirm names the "
+            "right disk; if it does, sanitize the disk with another tool"
         )
     if found.holders:
         raise OperatorError(
-            f"{volume.name} is open ({', '.join(found.holders)}): stop its service, unmount it "
-            "and close it with cryptsetup close first"
+            f"{volume.name} is open ({', '.join(found.holders)}), so nothing was erased: stop the "
+            "service that uses it, unmount it, run `cryptsetup close NAME` "
+            f"(`lsblk {volume.device}` shows the name), then run again"
         )
 
 
