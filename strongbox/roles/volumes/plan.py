@@ -182,9 +182,8 @@ class Reason(Enum):
         f"do not close it or reboot before you {_RESTORE}",
     )
     KEY_UNKNOWN = (
-        "{device} is this volume, but {detail}, so its machine key cannot be unwrapped",
-        f"the header backup has the missing data; {_RESTORE}; or open the volume with the "
-        "recovery key (strongbox help volume-keys)",
+        "the LUKS header of {device} has no usable machine key ({detail})",
+        f"{_RESTORE} (see strongbox help volume-keys)",
     )
     NO_FILESYSTEM = (
         "the volume is open, but its file system is gone",
@@ -433,9 +432,9 @@ def _plan_ours(volume: Wanted, seen: Seen, luks: Luks) -> list[Step] | VolumeRef
     key = luks.keys.machine
     if key is None:
         problem = next(iter(luks.keys.damaged.values()), "") or (
-            "its token names a keyslot that is gone"
+            "its LUKS token names a keyslot that is gone"
             if any(not token.staged for token in luks.keys.tokens)
-            else "it has no strongbox token"
+            else "it has no LUKS token of type strongbox"
         )
         return VolumeRefusal(Reason.KEY_UNKNOWN, volume, problem)
     repair = [Step(Action.REPAIR, Why.TORN)] if luks.torn else []

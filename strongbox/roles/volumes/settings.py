@@ -252,8 +252,10 @@ class VolumesSettings(RoleSettings):
         for field in ("device", "mount"):
             given = [value for item in self.layout.values() if (value := getattr(item, field))]
             if len(set(given)) < len(given):
+                shared = next(value for value in given if given.count(value) > 1)
                 raise ValueError(
-                    f"volumes_layout: two volumes have the same {field}: give each volume its own"
+                    f"volumes_layout: two volumes have the same {field}, {shared}: give each "
+                    "volume its own"
                 )
         return self
 

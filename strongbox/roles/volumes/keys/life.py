@@ -99,7 +99,7 @@ def check_disk(volume: VolumeKeys, found: Header) -> None:
     if found.claimed - {volume.uuid}:
         uuids = " and ".join(sorted(found.claimed))
         raise OperatorError(
-            f"{volume.device} has the LUKS header {uuids}, but {volume.name} has {volume.uuid}: it "
+            f"{volume.device} has the LUKS UUID {uuids}, but {volume.name} has {volume.uuid}: it "
             "is another disk. Attach the right disk, or correct the device in volumes_layout"
         )
 
@@ -139,8 +139,8 @@ class Life:
             if _outline(seen) != _outline(expected):
                 raise OperatorError(
                     f"after the step {str(step)!r} the header of {self.volume.device} is not as "
-                    "expected; another program may be changing it: inspect it with cryptsetup "
-                    "luksDump, then run again"
+                    "expected; another program may be changing it: make sure that no other deploy "
+                    "or cryptsetup command is working on that disk, then run again"
                 )
             yield step
 
@@ -310,10 +310,10 @@ class Life:
         entry = self.pin(found).entry(token.purpose, token.epoch)
         if entry is None or not entry.fingerprint:
             raise trust.NotAuthenticError(
-                f"token {token.id} of {self.volume.device} announces a {token.purpose.label} that "
-                "cannot be authenticated, as the host has no record that strongbox created it: "
-                f"remove it with cryptsetup token remove --token-id {token.id} "
-                f"{self.volume.device}, and run again"
+                f"LUKS token {token.id} of {self.volume.device} names a new {token.purpose.label} "
+                "that cannot be authenticated, as the host has no record that strongbox created "
+                "it. The key is not in use yet: remove the token on the host with cryptsetup token "
+                f"remove --token-id {token.id} {self.volume.device}, and run again"
             )
         kdf = "pbkdf2" if token.purpose is Purpose.VOLUME else "argon2id"
         return self._change("keys-add", found, str(by.slot), str(token.slot), kdf, keys=(by, token))
@@ -372,13 +372,21 @@ class Life:
             # While it is re-encrypted no other key opens the volume: that token has to stay.
             if error.status != WRONG_KEY or not keys or "go-on" in rest:
                 raise
-            named = ", ".join(
-                f"token {token.id} ({token.purpose.label}, epoch {token.epoch})" for token in keys
+            named = " or ".join(
+                f"LUKS token {token.id} ({token.purpose.label}, epoch {token.epoch})"
+                for token in keys
+            )
+            other_key = (
+                "have the recovery key"
+                if keys[-1].purpose is Purpose.VOLUME
+                else "the machine key still opens the volume"
             )
             raise ScriptError(
-                f"{error}: {named} on {self.volume.device} does not match that keyslot; nothing "
-                "was changed. If you know why, remove the token with cryptsetup token remove "
-                f"--token-id {keys[-1].id} {self.volume.device}, and run again",
+                f"{error}: {named} does not match that keyslot; nothing was changed. Restore the "
+                "header: pyinfra INVENTORY deploys/restore_header.py --data "
+                f"volumes_restore={self.volume.name}. Only if you changed that keyslot yourself "
+                f"and {other_key}, remove the token on the host instead (cryptsetup token remove "
+                f"--token-id {keys[-1].id} {self.volume.device}), and run again",
                 WRONG_KEY,
             ) from None
 

@@ -42,8 +42,9 @@ def decide(volume: VolumeKeys, found: Header, records: Records) -> Remedy:
     if found.signature not in ("", "crypto_LUKS"):
         raise OperatorError(
             f"{volume.device} holds {found.signature} now, so no header is restored over it: "
-            "inspect the disk; if nothing on it is needed, remove its signature with wipefs, "
-            "which makes that data inaccessible"
+            "if it is the wrong disk (see lsblk -f on the host), attach the right one or correct "
+            "the device in volumes_layout. If it is the right disk and nothing on it is needed, "
+            "remove its signature with wipefs, which makes that data inaccessible, and run again"
         )
     is_authentic = _is_authentic(volume, found, records)
     if found.requirements and is_authentic:
