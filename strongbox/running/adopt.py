@@ -211,7 +211,8 @@ def _level(ask: Ask) -> int:
     found = versions(ask)
     if _MOVES not in found.apis:
         raise FrameError(
-            "is older than Kafka 2.4, which added the partition reassignment API: upgrade it first"
+            "this broker is older than Kafka 2.4, which added the partition reassignment API: "
+            "upgrade it first"
         )
     return found.newest.get(METADATA, 0)
 

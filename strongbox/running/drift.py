@@ -47,10 +47,10 @@ def parse_plan(text: str) -> list[Drift]:
             for item in plan
             if item["hosts_with_change"]
         ]
-    except (ValueError, KeyError, TypeError) as error:
+    except (ValueError, KeyError, TypeError):
         raise DriftUnknown(
-            f"pyinfra printed no complete plan ({type(error).__name__}): run the deploy with "
-            "--dry to see why"
+            "pyinfra's dry run printed no complete plan and may have been interrupted: run "
+            "again, or run the deploy with pyinfra --dry to see why"
         ) from None
 
 

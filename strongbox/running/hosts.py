@@ -51,7 +51,8 @@ class Hosts:
         except PyinfraError as error:
             raise Unanswered(str(error)) from None
         except (SSHException, EOFError, OSError) as error:
-            raise Unanswered(f"{lines.LOST} ({error!r})") from None
+            why = str(error) or "closed by the host or the network"
+            raise Unanswered(f"{lines.LOST} ({why})") from None
 
     def ask_first(self, names: Iterable[str], question: Callable[[Any], T]) -> tuple[str, T]:
         """The first of these that answers, and what it says.

@@ -138,7 +138,8 @@ def _check(state: Any) -> None:
     deploys = asked.deploys(params["operations"])
     if asked.named(params["operations"]) and len(params["operations"]) > 1:
         raise PreflightError(
-            "a deploy that is given by its module name takes no arguments: run one at a time"
+            f"nothing may follow {params['operations'][0]}, a deploy given by its module name: "
+            "run one deploy at a time, and pass settings with --data KEY=VALUE"
         )
     for verdict in {_VERIFICATION, _PROOF}.intersection(deploys):
         if len(deploys) > 1:

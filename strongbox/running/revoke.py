@@ -218,8 +218,11 @@ def _change(hosts: Hosts, broker: str, wanted: Wanted) -> None:
     try:
         hosts.ask(broker, lambda host: run_hidden(host, change, wanted.sent()))
     except Unanswered as reason:
+        # The program's own advice is for a deploy, and would not finish this command.
+        cause = str(reason).partition("; run deploys/access.py")[0]
         raise RevokeError(
-            f"{broker}: the DENY ACLs could not be changed: {reason}; run this again"
+            f"{broker}: the DENY ACLs could not be changed: {cause}; check that this host is "
+            "reachable and the brokers are running, then run this command again"
         ) from None
 
 
@@ -239,10 +242,10 @@ def _check_servers(hosts: Hosts, principal: str, dry: bool) -> list[str]:
         problem = f"may still be a super user on {', '.join(outdated)} (restart pending)"
     else:
         return [name for name in probes if name not in known] if is_operator else []
-    acls = "DENY ACLs would not stop it" if dry else "its DENY ACLs are in place but do not stop it"
+    acls = "DENY ACLs would have no effect" if dry else "the DENY ACLs now in place have no effect"
     raise RevokeError(
-        f"{principal} {problem}, and then {acls}: run `pyinfra INVENTORY deploys/site.py`, then "
-        "this command again"
+        f"{principal} {problem}. For a super user, {acls}: run "
+        "`pyinfra INVENTORY deploys/site.py`, then this command again"
     )
 
 

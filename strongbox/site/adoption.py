@@ -89,8 +89,8 @@ def phase_of(cluster: Cluster, seen: Mapping[str, Mapping[str, str]]) -> Phase:
         if not controllers and (others := known - {"", *re.sub(r"\d+@", "", old).split(",")}):
             raise OperationError(
                 f"the brokers are configured with controllers ({', '.join(sorted(others))}) that "
-                "are neither in the group controllers nor in kafka_joins: add them to the "
-                "inventory again. Nothing was changed"
+                "are neither in the inventory nor in kafka_joins: add them to the inventory "
+                "again, in the group controllers. Nothing was changed"
             )
         # They may vote before any broker knows them.
         if any(controllers.values()):

@@ -158,7 +158,7 @@ def place_in(folder: Path) -> str:
 def _usable(place: str) -> str:
     if "\\" in place or place.splitlines() != [place]:
         raise client_bundle.BundleError(
-            f"location {place!r} contains a backslash or line break, which {MESSAGES} does not "
-            "support: choose another path"
+            f"the bundle's location {place!r} contains a backslash or line break, which "
+            f"{MESSAGES} does not support: give --location a path without them"
         )
     return place

@@ -90,17 +90,21 @@ def parse(data: Mapping[str, Any], number: int = 0) -> Token | None:
     staged = kind == STAGED_TOKEN_TYPE
     if not staged and kind not in _TYPES.values():
         return None
+    damaged = f"its LUKS token {number} of type {kind} is damaged"
     slots, epoch = data.get("keyslots"), data.get("epoch")
     if not isinstance(slots, list) or len(slots) > 2 or not _EPOCH.fullmatch(str(epoch)):
-        raise TokenError(f"a token of type {kind} is damaged: its keyslots or epoch cannot be read")
+        raise TokenError(f"{damaged} (its keyslots or epoch field is missing or invalid)")
     try:
         purpose = Purpose(data["purpose"]) if staged else _PURPOSES[str(kind)]
         wrapped = WrappedKey.from_dict(data) if purpose is Purpose.VOLUME else None
         slot = max(map(int, [data["slot"]] if staged else slots), default=None)
-    except (CustodyError, KeyError, TypeError, ValueError) as error:
-        raise TokenError(f"a token of type {kind} is damaged: {error}") from None
+    except CustodyError as error:
+        raise TokenError(f"{damaged} ({error})") from None
+    except (KeyError, TypeError, ValueError):
+        fields = "purpose or slot" if staged else "keyslots"
+        raise TokenError(f"{damaged} (its {fields} field is missing or invalid)") from None
     if staged and slot not in range(KEYSLOTS):
-        raise TokenError(f"a token of type {kind} is damaged: it announces no keyslot")
+        raise TokenError(f"{damaged} (its slot field is not a keyslot from 0 to {KEYSLOTS - 1})")
     return Token(slot, int(str(epoch)), wrapped, purpose, number, staged)
 
 
