@@ -211,6 +211,20 @@ def test_token_of_another_keyslot_is_refused_and_changes_nothing(volume: Simulat
     assert volume.image() == before
 
 
+def test_no_token_is_to_be_removed_during_a_reencryption(volume: SimulatedVolume) -> None:
+    run(volume)
+    volume.slots[0] = b"not the key that the token has"
+    life = volume.life()
+    found, _ = life.look()
+    config = {"requirements": {"mandatory": ["online-reencrypt-v2"]}}
+    copy = replace(found.newest, metadata={**found.metadata, "config": config})
+    begun = replace(found, first=copy, second=copy)
+    with pytest.raises(OperatorError) as refused:
+        life.prove(begun, found.keys.tokens[0])
+    assert "token remove" not in str(refused.value)
+    assert "restore_header" not in str(refused.value)
+
+
 def test_all_keyslots_taken_is_refused(volume: SimulatedVolume) -> None:
     volume.slots |= {slot: bytes([slot]) * 64 for slot in range(1, 32)}
     with pytest.raises(OperatorError, match="all keyslots of the LUKS header are in use"):

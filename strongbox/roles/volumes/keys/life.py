@@ -370,7 +370,7 @@ class Life:
             return run(self.runner, script)
         except ScriptError as error:
             # While it is re-encrypted no other key opens the volume: that token has to stay.
-            if error.status != WRONG_KEY or not keys or "go-on" in rest:
+            if error.status != WRONG_KEY or not keys or found.requirements or "go-on" in rest:
                 raise
             named = " or ".join(
                 f"LUKS token {token.id} ({token.purpose.label}, epoch {token.epoch})"
