@@ -23,7 +23,7 @@ from strongbox.roles.common.plan import Kind
 from strongbox.roles.metrics import files as metrics
 from strongbox.roles.metrics.part import Metrics
 from strongbox.roles.volumes import scripts
-from strongbox.roles.volumes.host.disk import ONLY_THIS_KEY
+from strongbox.roles.volumes.host.disk import ONLY_THIS_KEY, WITH_FILES
 from strongbox.roles.volumes.host.volumes import FORMAT, KEY, STORE_TOKEN
 from strongbox.roles.volumes.pin import DECLARED
 from strongbox.site.host import journal_query
@@ -123,19 +123,15 @@ def device_mapper() -> Trial:
 
 
 def cryptsetup() -> Trial:
-    """Format a small file with a throwaway key.
-
-    SELinux confines cryptsetup: it may use files in its own runtime directory, and pipes.
-    """
+    """Format a small file with a throwaway key."""
     token = json.dumps({"type": "strongbox-trial", "keyslots": []})
     steps = (
-        "[ -d /run/cryptsetup ] || mkdir -Z -m 700 /run/cryptsetup",
-        f"disk=/run/cryptsetup/{TRIAL_UNIT}.$$; trap 'rm -f $disk' EXIT",
-        "head -c 64 /dev/urandom >key; truncate -s 20M $disk",
-        f"cat key | {shlex.join(FORMAT)} --sector-size 4096 $disk",
-        f"echo {shlex.quote(token)} | {shlex.join(STORE_TOKEN)} $disk",
-        f"cat key | cryptsetup open --test-passphrase {shlex.join((*ONLY_THIS_KEY, *KEY))} $disk",
-        "cryptsetup luksDump --dump-json-metadata $disk",
+        f'cryptsetup() {{ {shlex.join(WITH_FILES)} cryptsetup "$@"; }}',
+        "head -c 64 /dev/urandom >key; truncate -s 20M disk",
+        f"{shlex.join(FORMAT)} --sector-size 4096 disk <key",
+        f"echo {shlex.quote(token)} | {shlex.join(STORE_TOKEN)} disk",
+        f"cryptsetup open --test-passphrase {shlex.join((*ONLY_THIS_KEY, *KEY))} disk <key",
+        "cryptsetup luksDump --dump-json-metadata disk",
     )
     fix = "install cryptsetup 2.4 or later, on a kernel with AES-XTS"
     return Trial("cryptsetup's options", fix, "\n".join(steps))

@@ -39,6 +39,8 @@ WRONG_KEY, CHANGED, BUSY = 2, 3, 4
 NOTHING, SEVERAL = 2, 8
 #: cryptsetup tries the tokens of other programs first, and succeeds then whatever key it is given.
 ONLY_THIS_KEY = ("--token-type", "strongbox-none")
+#: Goes before a cryptsetup that reads a file. SELinux would move it to a domain that may not.
+WITH_FILES = ("setpriv", "--no-new-privs")
 _PIECE = 1 << 16
 _DEVICES = Path("/sys/class/block")
 _MADE_BY = {"LVM": "lvm", "mpath": "multipath"}

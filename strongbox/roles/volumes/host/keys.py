@@ -31,6 +31,7 @@ from strongbox.roles.volumes.host.disk import (
     MIB,
     ONLY_THIS_KEY,
     SEVERAL,
+    WITH_FILES,
     WRONG_KEY,
     Disk,
     given,
@@ -275,13 +276,11 @@ def restore(device: str, digest: str, uuid: str, action: str, sha256: str = "") 
         image = b""
     if hashlib.sha256(image).hexdigest() != sha256:
         disk.refuse("the header backup was truncated in transit; nothing was changed: run again")
-    # With SELinux, cryptsetup may read files in its own runtime directory only.
-    folder = "/run/cryptsetup" if Path("/run/cryptsetup").is_dir() else "/run"
-    with tempfile.NamedTemporaryFile(dir=folder) as file:
+    with tempfile.NamedTemporaryFile(dir="/run") as file:
         file.write(image)
         file.flush()
         words = ("luksHeaderRestore", "--batch-mode", "--header-backup-file", file.name, disk.path)
-        disk.change("restoring its header", "cryptsetup", *words)
+        disk.change("restoring its header", *WITH_FILES, "cryptsetup", *words)
 
 
 def erase(device: str, digest: str, serial: str, uuid: str = "") -> None:
