@@ -20,7 +20,7 @@ from strongbox.roles.custody.aws_kms import ARN
 _NAME = r"[A-Za-z0-9._-]"
 _TOPIC = re.compile(rf"{_NAME}{{1,249}}\*?")
 _KEYS = {
-    "age": (re.compile(rf"{_NAME}{{1,64}}"), "age:NAME, with 1 to 64 letters, digits or ._- in NAME"),
+    "age": (re.compile(rf"{_NAME}{{1,64}}"), "age:NAME, with a NAME of 1 to 64 of A-Za-z0-9._-"),
     "aws-kms": (ARN, "aws-kms:ARN, with the ARN of the key, not of an alias"),
     "vault": (re.compile(rf"(?=.{{1,255}}$)({_NAME}+/)+{_NAME}+"), "vault:MOUNT/NAME"),
 }
