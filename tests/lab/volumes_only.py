@@ -18,5 +18,5 @@ if host.data.get("x_step") == "unlock":
     unlock(here.volumes)
 else:
     provision(here.volumes, here.all_volumes)
-    barrier(name="barrier: volumes are open", label="volumes are open")
+    barrier(name="wait for all hosts: volumes are open", label="volumes are open")
     complete(here.keys, being_set_up(here.volumes))
