@@ -49,7 +49,7 @@ def company(**changes):
         ),
         ({"applications": {"billing": r"CN=billing\\,1.2.3=x"}}, "attribute 1.2.3, which is not"),
         ({"applications": {"billing": "CN=billing\nCOMPANY orders CN=x"}}, "has non-printable"),
-        ({"applications": {"billing": f"CN={'x' * 65}"}}, "but it was 65: request a"),
+        ({"applications": {"billing": f"CN={'x' * 65}"}}, "but it was 65.: write it as"),
     ],
 )
 def test_a_company_s_certificates_are_refused_with_a_reason(changes, reason):
@@ -85,7 +85,7 @@ def staff(**changes):
         ({"applications": {"example.com": "9c1e"}}, "example.com is a domain in 'people'"),
         ({"applications": {"billing": {"subject": SUBJECT}}}, "billing needs its token's claim"),
         ({"applications": {"billing": ""}}, "billing needs its token's claim"),
-        ({"applications": {"billing": "x\nSTAFF admin y"}}, "is not a valid token claim"),
+        ({"applications": {"billing": "x\nSTAFF admin y"}}, "or non-printable characters"),
         ({"applications": {"billing": "9c1e", "orders": "9c1e"}}, "billing and orders both have 9"),
         *(
             ({"provider": PROVIDER | changed}, reason)
