@@ -93,7 +93,7 @@ class Principals:
         if len(set(self.hosts.values())) < len(self.hosts):
             raise PolicyError(
                 "two hosts have the same role, so each could unwrap the other's keys: put {host} "
-                "in --host-role, as in arn:aws:iam::ACCOUNT:role/strongbox-{host}"
+                "into the value of --host-role, as in arn:aws:iam::ACCOUNT:role/strongbox-{host}"
             )
         roles = [self.admin, self.controller, *self.hosts.values()]
         if shared := [role for role in (self.admin, self.controller) if roles.count(role) > 1]:
