@@ -1,7 +1,7 @@
 """Least-privilege policies for a KMS key of custody, to be put into place by an administrator.
 
 Who may do what: administrators run the key and can use it for nothing; the operator wraps and
-unwraps keys of the cluster; a host unwraps only its own volume keys, and recovery keys never. The
+unwraps keys of the cluster; a host unwraps only its own machine keys, and recovery keys never. The
 encryption context decides, which KMS checks and CloudTrail logs.
 """
 

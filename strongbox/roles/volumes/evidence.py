@@ -1,4 +1,4 @@
-"""The checks of a host's volume keys: LUKS headers, key backups and the KMS keys of EBS volumes."""
+"""Checks of a host's LUKS keys: headers, key backups and the KMS keys of EBS volumes."""
 
 from __future__ import annotations
 

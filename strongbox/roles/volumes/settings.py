@@ -1,4 +1,4 @@
-"""Settings of the volumes on which everything a host keeps lies."""
+"""Settings of the encrypted volumes for a service's data, keys and logs."""
 
 from __future__ import annotations
 

@@ -1,5 +1,5 @@
 """Follows a host's journal, and logs SSH logins, sudo commands, starts and stops of services, uses
-of volume keys, and lines that the journal dropped.
+of machine keys, and lines that the journal dropped.
 
 Each event holds the journal's cursor, so after a restart or a failed write the reader resumes
 behind the last event.

@@ -1,7 +1,7 @@
 """What an administrator of Vault permits to a cluster, as commands to paste.
 
 A policy allows associated data only with the beginning that all keys of the cluster, or the host's
-own volume keys, have. Vault refuses every parameter that is not named, so batches as well.
+own machine keys, have. Vault refuses every parameter that is not named, so batches as well.
 """
 
 from __future__ import annotations

@@ -149,7 +149,7 @@ def asked_for(connection: socket.socket) -> str:
     pid, uid, _ = struct.unpack("3i", packed)
     if uid != os.geteuid():
         raise Refused(
-            f"user {uid} asked for a key: only root may request volume keys; if this is "
+            f"user {uid} asked for a key: only root may request machine keys; if this is "
             f"unexpected, investigate that user's process {pid}, which sent the request"
         )
     address = connection.getpeername()
