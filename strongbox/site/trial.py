@@ -110,7 +110,7 @@ def guard() -> Trial:
     script = (
         'mount=$(stat -c %m .); echo "luks $mount trial" >declared\n'
         f'said=$(sh -c {shlex.quote(text)} guard "$PWD" 2>&1) || :\n'
-        'case $said in *"no block device was found"* | *"is not dm-crypt") ;;\n'
+        'case $said in *"no block device was found"* | *"is not dm-crypt"*) ;;\n'
         '*) echo "${said:-it accepted an unencrypted folder}" >&2; exit 1 ;; esac'
     )
     return Trial("the start guard", _REPORT, script)
