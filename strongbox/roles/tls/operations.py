@@ -142,8 +142,8 @@ def loose(seen: HostStores, owner: str) -> list[str]:
     for path, item in seen.files.items():
         if item.kind is not Kind.FILE:
             raise refuse(
-                f"{path} should be a key or truststore, but is not a regular file (type: "
-                f"{item.kind.value}): inspect it and move it away by hand, then run again"
+                f"{path} is a {item.kind.value}, but must be a regular file with a key or "
+                "truststore: inspect it and move it away by hand, then run again"
             )
         if (item.owner, item.group, item.mode) != ("root", owner, MODE):
             found.append(path)
