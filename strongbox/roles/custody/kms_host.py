@@ -130,7 +130,7 @@ class HostKms(Kms):
             raise CustodyAway(
                 f"KMS at {' or '.join(self._endpoints[key])} answers HTTP {status} without a valid "
                 "JSON body: check that custody_kms_endpoint points to AWS KMS, and that no proxy "
-                "answers in its place"
+                "intercepts the request"
             )
         if status != 200:
             code = re.sub(r"[^A-Za-z]", "", str(answer.get("__type", "")).rpartition("#")[2])

@@ -15,6 +15,13 @@ from strongbox.roles.evidence.model import CouldNotLook, Expected, Judgement
 _REDACTION = "redaction"
 
 
+def _no_zookeeper_jar(declared: Expected) -> CouldNotLook:
+    return CouldNotLook(
+        f"{declared.software}/libs: no ZooKeeper jar found, so the ZooKeeper version is unknown: "
+        "check that the declared Kafka archive includes ZooKeeper, and run deploys/site.py"
+    )
+
+
 def _process(declared: Expected, seen: Seen) -> Mapping[str, Any]:
     found = read(seen["process"])
     if not found:
@@ -68,11 +75,7 @@ def known_faults(declared: Expected, seen: Seen) -> Judgement:
             off = ["kafka_archive is not an Apache release, so its CVEs are not known"]
     if "zookeeper" in declared.identities:
         if "zookeeper" not in versions:
-            raise CouldNotLook(
-                f"{declared.software}/libs: no ZooKeeper jar found, so the ZooKeeper version is "
-                "unknown: check that the declared Kafka archive includes ZooKeeper, and run "
-                "deploys/site.py"
-            )
+            raise _no_zookeeper_jar(declared)
         found["zookeeper"] = versions["zookeeper"]
     wrong = [line for item in found.items() for line in faults.opened(*item, arguments)]
     running = ", ".join(map(" ".join, found.items()))
@@ -88,11 +91,7 @@ def known_faults(declared: Expected, seen: Seen) -> Judgement:
 def zookeeper_version(declared: Expected, seen: Seen) -> Judgement:
     version = read(seen["versions"]).get("zookeeper", "")
     if not version:
-        raise CouldNotLook(
-            f"{declared.software}/libs: no ZooKeeper jar found, so the ZooKeeper version is "
-            "unknown: check that the declared Kafka archive includes ZooKeeper, and run "
-            "deploys/site.py"
-        )
+        raise _no_zookeeper_jar(declared)
     is_old = re.match(r"3\.([0-7]|8\.[0-5]|9\.[0-4])(\.|$)", version)
     remedy = "use an archive that is stored on the operator's machine, and run deploys/site.py"
     wrong = [f"ZooKeeper {version} is too old: {remedy}"] if is_old else []
