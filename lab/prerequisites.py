@@ -44,6 +44,8 @@ CHECK = LIBRARIES | {
     "dnf": "dnf",
     "rpmbuild": "rpm",
     "createrepo_c": "createrepo-c",
+    # An HSM for CA keys.
+    "softhsm2-util": "softhsm2",
 }
 PROGRAMS = (
     LAB
