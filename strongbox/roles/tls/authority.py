@@ -2,6 +2,7 @@
 
 ``<folder>/<authority>-g<generation>.crt`` is the certificate in PEM, and ``….key.age`` its
 PKCS#8 key, encrypted to a passphrase with age (scrypt), in ASCII armour. Both may be committed.
+A key in an HSM or key service has ``….key.json`` instead: see `key_services.reference`.
 Certificates are read without the passphrase; a key is opened only when something is issued.
 Nothing here is authenticated by loading it: see `manifest`.
 
@@ -31,6 +32,9 @@ from cryptography.exceptions import InvalidSignature
 from strongbox.roles.common.errors import OperatorError
 from strongbox.roles.common.text import decode, trim
 from strongbox.roles.tls import keys
+from strongbox.roles.tls.key_services import reference
+from strongbox.roles.tls.key_services.reference import KeyReference
+from strongbox.roles.tls.key_services.service import KeyServiceError
 from strongbox.roles.tls.keys import PrivateKey
 from strongbox.roles.tls.leaf import (
     AuthorityName,
@@ -40,7 +44,8 @@ from strongbox.roles.tls.leaf import (
     authority_subject,
     issue,
 )
-from strongbox.roles.tls.passphrase import Passphrase
+from strongbox.roles.tls.passphrase import Passphrase, is_available, read
+from strongbox.roles.tls.settings import TlsSettings
 
 _KEY_SUFFIX = ".key.age"
 _LABEL = "strongbox CA key with manifest: "
@@ -94,6 +99,12 @@ class Authority:
     certificate: x509.Certificate
     key_path: Path
     stage: Stage = Stage.ISSUING
+    reference: KeyReference | None = None
+
+    @property
+    def id(self) -> str:
+        """As in ``cluster-g2``."""
+        return f"{self.name}-g{self.generation}"
 
     @property
     def path(self) -> Path:
@@ -230,9 +241,9 @@ def load(authority_dir: str | Path, cluster: str) -> Authorities:
                 "at the earlier stage of rotation (in order: .announced.crt, .offered.crt, .crt, "
                 ".retired.crt)"
             )
-        found[name][generation] = Authority(
-            name, generation, certificate, key_path_of(folder, name, generation), stage
-        )
+        key_path = key_path_of(folder, name, generation)
+        held = reference.read(key_path, cluster) if key_path.suffix == ".json" else None
+        found[name][generation] = Authority(name, generation, certificate, key_path, stage, held)
     if not found[AuthorityName.ZOOKEEPER] and any(found.values()):
         del found[AuthorityName.ZOOKEEPER]
     missing = [
@@ -269,7 +280,9 @@ def certificate_files(folder: Path) -> Iterator[tuple[AuthorityName, int, Stage,
 
 
 def key_path_of(folder: Path, name: AuthorityName, generation: int) -> Path:
-    return folder / f"{name}-g{generation}{_KEY_SUFFIX}"
+    """Return the path of a generation's key reference if it has one, else of its key file."""
+    held = folder / f"{name}-g{generation}{reference.SUFFIX}"
+    return held if held.exists() else folder / f"{name}-g{generation}{_KEY_SUFFIX}"
 
 
 def _read_certificate(
@@ -306,13 +319,23 @@ class Keyring:
     others wait while one opens a key.
     """
 
-    def __init__(self, passphrase: Callable[[], Passphrase]) -> None:
+    def __init__(
+        self, passphrase: Callable[[], Passphrase], settings: TlsSettings | None = None
+    ) -> None:
+        self.service = settings.ca_key_service if settings else None
+        self.services = settings.ca_key_services if settings else ()
+        # Otherwise whoever knows a former passphrase could add a CA, and have it proven.
+        self._accepts_files = not (settings and self.service) or settings.ca_old_key_files
         self._read = passphrase
         self._lock = RLock()
         self._passphrase: Passphrase | None = None
         # Or why one cannot be opened: every host of a run asks, and to find out takes seconds.
-        self._keys: dict[Path, PrivateKey | WrongPassphrase] = {}
+        self._keys: dict[Path, PrivateKey | OperatorError] = {}
         self._labels: dict[Path, str] = {}
+
+    @classmethod
+    def of(cls, settings: TlsSettings) -> Keyring:
+        return cls(lambda: read(settings.passphrase_source), settings)
 
     def passphrase(self) -> Passphrase:
         """:raises SecretError: when it cannot be read."""
@@ -325,18 +348,30 @@ class Keyring:
         with self._lock:
             if path not in self._keys:
                 try:
-                    self._keys[path], self._labels[path] = open_labelled(path, self.passphrase())
-                except WrongPassphrase as error:
+                    self._keys[path], self._labels[path] = self._open(authority)
+                except (WrongPassphrase, KeyServiceError) as error:
                     self._keys[path] = error
             key = self._keys[path]
-            if isinstance(key, WrongPassphrase):
-                raise WrongPassphrase(str(key))
+            if isinstance(key, OperatorError):
+                raise type(key)(str(key))
             if keys.spki_sha256(key) != keys.spki_sha256(authority.certificate):
                 raise AuthorityError(
                     f"{path} is not the key of its certificate {authority.path.name}: restore both "
                     "from the same backup"
                 )
             return key
+
+    def _open(self, authority: Authority) -> tuple[PrivateKey, str]:
+        path = authority.key_path
+        if authority.reference:
+            key = authority.reference.open(self.services, authority.certificate.public_key())
+            return key, key_label(path.parent.name, authority.name, authority.generation)
+        if not self._accepts_files:
+            raise AuthorityError(
+                f"{path} is a key file, but tls_ca_key_service is set: if you are moving this CA "
+                "to the key service, set tls_ca_old_key_files = True until it is retired"
+            )
+        return open_labelled(path, self.passphrase())
 
     def label(self, authority: Authority) -> str:
         """Return the key's `key_label`; empty if the key is older than manifests."""
@@ -358,6 +393,11 @@ class Keyring:
             )
         issuer = authority.valid(now).certificate
         return issue(spec, issuer, self.key(authority), lifetime, now)
+
+
+def can_open_keys(settings: TlsSettings) -> bool:
+    """Whether a key service or the passphrase is there to be asked. Contacts nothing."""
+    return bool(settings.ca_key_services) or is_available(settings.passphrase_source)
 
 
 def key_label(cluster: str, name: AuthorityName, generation: int) -> str:

@@ -101,7 +101,7 @@ def proven_manifest(certificates: HostCertificates, name: AuthorityName) -> Mani
 def open_signing_keys(certificates: HostCertificates, manifest: Manifest) -> None:
     """Decrypt the keys that sign a new entry of the manifest, before anything is changed."""
     if manifest.signed:
-        open_keys(certificates, [manifest.name])
+        open_keys(certificates, [manifest.name], lost=[item.id for item in manifest.lost])
 
 
 @formerly(name="certificates")
@@ -121,6 +121,7 @@ def open_keys(
     names: Collection[AuthorityName],
     *,
     cluster: str = "",
+    lost: Collection[str] = (),
 ) -> None:
     """Opens the keys of those authorities before anything is changed; a dry run needs none."""
     if options().dry:
@@ -132,9 +133,9 @@ def open_keys(
     try:
         authorities = authority.load(settings.authority_dir, cluster)
         for name in names:
-            keyring(settings).key(authorities.current(name, now()))
-            if successor := authorities.successor(name):
-                keyring(settings).key(successor)
+            for item in (authorities.current(name, now()), authorities.successor(name)):
+                if item and item.id not in lost:
+                    keyring(settings).key(item)
     except OperatorError as error:
         raise CertificateError(f"{error}; nothing was changed on any host") from None
 

@@ -5,6 +5,9 @@ retired, and the output folders of its bundles. That of ``clients`` also lists e
 writers' public keys. It is signed by the issuing generation and by its successor, so each
 generation signs the next.
 
+A generation whose key is lost cannot sign its successor. The manifest then lists it as lost, and
+the successor signs alone; no host's anchor proves that, so the successor's key has to.
+
 The directory may hold less than its manifest lists, never more. So an entry is signed before its
 file is written and dropped after the file is gone, and a killed command leaves a valid directory.
 
@@ -42,7 +45,7 @@ from strongbox.roles.tls.statement import Statement
 SIGN = "strongbox ca sign -i INVENTORY"
 _RESTORE = "find out who changed the CA directory, and restore it from Git or a backup"
 _REMEDY = f"{_RESTORE}. If the change is yours, run `{SIGN}`"
-_OUTPUT, _TRUSTED = "output ", "trusted "
+_OUTPUT, _TRUSTED, _LOST = "output ", "trusted ", "lost "
 
 #: Entries of a manifest, each with a description for the operator.
 Entries = Mapping[str, str]
@@ -56,10 +59,21 @@ def path_of(folder: Path, name: AuthorityName) -> Path:
     return folder / f"{name}.manifest.json"
 
 
+def previous_path_of(folder: Path, name: AuthorityName) -> Path:
+    """The manifest that stays valid until the successor of a lost key has its certificate."""
+    return folder / f"{name}.manifest.previous.json"
+
+
+def _lost_entry(item: Authority) -> str:
+    return f"{_LOST}g{item.generation} {keys.spki_sha256(item.certificate)}"
+
+
 def generation_entries(item: Authority) -> dict[str, str]:
     digest = keys.spki_sha256(item.certificate)
     described = f"{item.path.name} (sha256 {stores.fingerprint(item.certificate)})"
     entries = {f"generation g{item.generation} {digest}": described}
+    if held := item.reference:
+        entries[f"key g{item.generation} {held.kind} {held.name}"] = item.key_path.name
     if item.stage is not Stage.RETIRED:
         entries[f"{_TRUSTED}g{item.generation} {digest}"] = described
     return entries
@@ -103,10 +117,19 @@ class Manifest:
         return [item for item in self.generations if item.certificate in certificates]
 
     @property
+    def lost(self) -> list[Authority]:
+        """The generations in use whose keys are recorded as lost."""
+        entries = self.signed.entries if self.signed else frozenset()
+        used = [item for item in self.generations if item.stage is not Stage.RETIRED]
+        return [item for item in used if _lost_entry(item) in entries]
+
+    @property
     def signers(self) -> list[Authority]:
-        """The issuing generation, and its successor if it has one."""
+        """The issuing generation, unless its key is lost, and its successor if it has one."""
         successor = self.authorities.successor(self.name)
         issuing = self.authorities.newest(self.name, Stage.ISSUING)
+        if successor and issuing in self.lost:
+            return [successor]
         return [issuing, successor] if successor else [issuing]
 
     @cached_property
@@ -142,7 +165,8 @@ class Manifest:
             for entry, text in generation_entries(item).items()
             if item in self.trusted or not entry.startswith(_TRUSTED)
         }
-        return own | self.foreign_keys
+        lost = {_lost_entry(it): f"the loss of the key of {it.id}" for it in self.lost}
+        return own | lost | self.foreign_keys
 
     def outputs(self) -> dict[str, str]:
         """Return the entries for the output folders that the records in ``issued/`` name."""
@@ -178,7 +202,8 @@ class Manifest:
         if known and self.signed.is_signed_by(known[-1].certificate):
             return []
         # Only a generation that has signed proves anything. Bundles need this one's key anyway.
-        return [item for item in self.signers if item.stage is not Stage.ANNOUNCED][-1:]
+        offered = [item for item in self.signers if item.stage is not Stage.ANNOUNCED]
+        return (offered or self.signers)[-1:]
 
     def prove(self, keyring: Keyring, anchors: Collection[x509.Certificate] = ()) -> Manifest:
         """Return this manifest, proven with the passphrase where the anchors do not suffice."""
@@ -210,7 +235,17 @@ def removed(path: Path) -> ManifestError:
 
 def read(authorities: Authorities, name: AuthorityName, now: datetime.datetime) -> Manifest:
     """Read a CA's manifest and verify its signatures, without comparing it with the directory."""
-    path = path_of(authorities.folder, name)
+    try:
+        return _read(path_of(authorities.folder, name), authorities, name, now)
+    except ManifestError:
+        if not (previous := previous_path_of(authorities.folder, name)).exists():
+            raise
+        return _read(previous, authorities, name, now)
+
+
+def _read(
+    path: Path, authorities: Authorities, name: AuthorityName, now: datetime.datetime
+) -> Manifest:
     try:
         signed = statement.parse(path.read_bytes())
     except FileNotFoundError:
@@ -297,6 +332,18 @@ def update(
             outputs = manifest.outputs()
         signers = [*map(keyring.key, manifest.signers), *([successor] if successor else [])]
         manifest.write([*manifest.contents, *outputs, *added], signers)
+
+
+def record_loss(
+    found: Manifest, lost: Iterable[Authority], added: Entries, key: PrivateKey
+) -> None:
+    """Sign a proven manifest with the successor's *key* alone, listing the lost generations."""
+    folder = found.authorities.folder
+    outputs = set(found.outputs())
+    if found.signed:
+        outputs &= found.signed.entries
+        files.write(previous_path_of(folder, found.name), found.signed.encode(), 0o644)
+    found.write([*found.contents, *outputs, *map(_lost_entry, lost), *added], [key])
 
 
 def add(

@@ -24,6 +24,7 @@ from strongbox.roles.tls.authority import (
     Authorities,
     Authority,
     AuthorityError,
+    AuthorityMissing,
     Keyring,
     Stage,
     certificate_files,
@@ -34,6 +35,7 @@ from strongbox.roles.tls.authority import (
     open_key,
     open_labelled,
 )
+from strongbox.roles.tls.key_services import creation, reference
 from strongbox.roles.tls.keys import KeyType, PrivateKey
 from strongbox.roles.tls.leaf import (
     CLOCK_SKEW,
@@ -48,7 +50,7 @@ from strongbox.roles.tls.passphrase import Passphrase, require_strong
 def create(
     authority_dir: str | Path,
     cluster: str,
-    passphrase: Passphrase,
+    passphrase: Passphrase | Keyring,
     now: datetime.datetime,
     *,
     days: int = 3650,
@@ -72,54 +74,96 @@ def create(
             f"the CAs already exist in {folder}; they are never overwritten: to replace them, run "
             "pyinfra INVENTORY deploys/rotate_certs.py --data rotate=ca"
         )
-    require_strong(passphrase)
+    keyring = _keyring(passphrase)
+    if not keyring.service:
+        require_strong(keyring.passphrase())
     # One passphrase for all, so what is there must open with it before anything is added; and no
     # certificate may have lost its key.
     for name, key_path in key_paths.items():
-        if paths[name].exists() or key_path.exists():
-            open_key(key_path, passphrase)
+        if paths[name].exists() and not key_path.exists():
+            raise AuthorityMissing(f"{key_path} is missing: restore it from a backup")
+        if not keyring.service and key_path.suffix == ".age" and key_path.exists():
+            open_key(key_path, keyring.passphrase())
     for name, number, stage, _ in certificate_files(folder):
         rotated = key_path_of(folder, name, number)
-        if name in later and stage is not Stage.RETIRED and rotated.exists():
-            open_key(rotated, passphrase)
+        is_file = not keyring.service and rotated.suffix == ".age" and rotated.exists()
+        if name in later and stage is not Stage.RETIRED and is_file:
+            open_key(rotated, keyring.passphrase())
 
     def sign(made: Authority, key: PrivateKey) -> None:
         manifest.write(folder, cluster, made.name, manifest.generation_entries(made), [key])
 
     for name, path in paths.items():
         if not path.exists():
-            _make(folder, cluster, name, 1, Stage.ISSUING, passphrase, now, days, key_type, sign)
+            _make(folder, cluster, name, 1, Stage.ISSUING, keyring, now, days, key_type, sign)
     return load(authority_dir, cluster)
 
 
 def announce(
     authorities: Authorities,
     name: AuthorityName,
-    passphrase: Passphrase,
+    passphrase: Passphrase | Keyring,
     now: datetime.datetime,
     *,
     days: int = 3650,
     key_type: KeyType = KeyType.EC_P256,
+    lost: Collection[str] = (),
+    anchors: Collection[x509.Certificate] = (),
 ) -> Authority:
     """Makes the generation that is to replace the present one, or returns the one that is there.
 
     The present generation signs the new one in the manifest, also if it has expired.
+
+    :param lost: IDs of generations whose keys are lost, and which therefore do not sign.
+    :param anchors: the CAs that hosts trust, which prove the directory in place of a lost key.
     """
-    if successor := authorities.successor(name):
+    folder, cluster, keyring = authorities.folder, authorities.cluster, _keyring(passphrase)
+    successor = authorities.successor(name)
+    if successor and successor.id in lost:
+        # Hosts may trust it already, so it is replaced like the generation before it.
+        advance(successor, Stage.ISSUING)
+        authorities, successor = load(folder.parent, cluster), None
+    issuing = authorities.newest(name, Stage.ISSUING)
+    if successor and issuing.id not in lost:
         return successor
-    folder, cluster = authorities.folder, authorities.cluster
-    keyring = Keyring(lambda: passphrase)
-    # One passphrase for all: a second one would be found out only when it is needed.
-    keyring.key(authorities.newest(name, Stage.ISSUING))
-    manifest.load(authorities, name, now).prove(keyring)
-    number = authorities.generations[name][-1].generation + 1
+    gone = [item for item in authorities.generations[name] if item.id in lost]
+    found = manifest.load(authorities, name, now)
+    if issuing in gone:
+        found.prove(keyring, anchors)
+    else:
+        keyring.key(issuing)
+        found.prove(keyring)
 
     def sign(made: Authority, key: PrivateKey) -> None:
-        manifest.update(authorities, name, keyring, now, manifest.generation_entries(made), key)
+        entries = manifest.generation_entries(made)
+        if issuing in gone:
+            manifest.record_loss(found, gone, entries, key)
+        else:
+            manifest.update(authorities, name, keyring, now, entries, key)
 
-    return _make(
-        folder, cluster, name, number, Stage.ANNOUNCED, passphrase, now, days, key_type, sign
-    )
+    if not successor:
+        if not keyring.service and (issuing.reference or issuing in gone):
+            _check_passphrase(authorities, keyring, lost)
+        number = authorities.generations[name][-1].generation + 1
+        successor = _make(
+            folder, cluster, name, number, Stage.ANNOUNCED, keyring, now, days, key_type, sign
+        )
+    elif issuing not in found.lost:
+        sign(successor, keyring.key(successor))
+    manifest.previous_path_of(folder, name).unlink(missing_ok=True)
+    return successor
+
+
+def _keyring(given: Passphrase | Keyring) -> Keyring:
+    return given if isinstance(given, Keyring) else Keyring(lambda: given)
+
+
+def _check_passphrase(authorities: Authorities, keyring: Keyring, lost: Collection[str]) -> None:
+    """One passphrase for all: a second one would be found out only when it is needed."""
+    require_strong(keyring.passphrase())
+    for item in authorities.all():
+        if not item.reference and item.stage is not Stage.RETIRED and item.id not in lost:
+            keyring.key(item)
 
 
 def advance(authority: Authority, stage: Stage) -> Authority:
@@ -143,21 +187,30 @@ def _make(
     name: AuthorityName,
     generation: int,
     stage: Stage,
-    passphrase: Passphrase,
+    keyring: Keyring,
     now: datetime.datetime,
     days: int,
     key_type: KeyType,
     sign: Callable[[Authority, PrivateKey], None],
 ) -> Authority:
     """The certificate is written last, so it always has its key and its entry in the manifest."""
-    key_path = key_path_of(folder, name, generation)
+    key_path, held = key_path_of(folder, name, generation), None
     try:
         folder.mkdir(mode=0o700, parents=True, exist_ok=True)
-        key = _new_key(
-            key_path, key_label(cluster, name, generation), generation, passphrase, key_type
-        )
+        # As in `_new_key`, only `ca init` takes the key that a killed command has left.
+        if key_path.suffix == ".json":
+            kind = keyring.service.kind if keyring.service else ""
+            if generation > 1 or reference.read(key_path, cluster).kind != kind:
+                creation.set_aside(key_path, cluster, keyring.services)
+                key_path = key_path_of(folder, name, generation)
+        if keyring.service:
+            key_path = key_path.with_suffix(".json")
+            held, key = creation.create_key(key_path, cluster, keyring.service, key_type)
+        else:
+            label = key_label(cluster, name, generation)
+            key = _new_key(key_path, label, generation, keyring.passphrase(), key_type)
         certificate = self_signed(cluster, name, generation, key, days, now)
-        made = Authority(name, generation, certificate, key_path, stage)
+        made = Authority(name, generation, certificate, key_path, stage, held)
         sign(made, key)
         files.write_new(made.path, certificate.public_bytes(Encoding.PEM), 0o644)
     except FileExistsError as error:

@@ -24,7 +24,7 @@ from strongbox.roles.common.operations import (
 )
 from strongbox.roles.common.plan import Kind, ManagedFile
 from strongbox.roles.common.readings import forget
-from strongbox.roles.tls import anchors, authority, external, passphrase, stores
+from strongbox.roles.tls import anchors, authority, external, stores
 from strongbox.roles.tls.authority import Authorities, AuthorityError, Keyring
 from strongbox.roles.tls.certificates import HostCertificates
 from strongbox.roles.tls.facts import HostStores
@@ -130,7 +130,7 @@ def _prove_new_trust(
 
 def keyring(settings: TlsSettings) -> Keyring:
     """The authorities' keys, opened at most once in a run."""
-    return once("keyring", lambda: Keyring(lambda: passphrase.read(settings.passphrase_source)))
+    return once("keyring", lambda: Keyring.of(settings))
 
 
 def loose(seen: HostStores, owner: str) -> list[str]:

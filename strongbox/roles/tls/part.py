@@ -5,15 +5,16 @@ from __future__ import annotations
 from collections.abc import Iterable
 from typing import Any
 
-from strongbox.roles.common.claims import Check, Observed, RoleClaim, counted
+from strongbox.roles.common.claims import Check, Judgement, Observed, RoleClaim, counted
 from strongbox.roles.common.errors import OperatorError
-from strongbox.roles.common.operations import known
+from strongbox.roles.common.operations import known, once
 from strongbox.roles.common.part import Part
 from strongbox.roles.common.plan import Kind
 from strongbox.roles.common.readings import Question, recall
 from strongbox.roles.tls import anchors, authority
 from strongbox.roles.tls.certificates import HostCertificates
 from strongbox.roles.tls.facts import CLOCK, stores_question
+from strongbox.roles.tls.key_check import CA_KEYS, check_ca_keys
 from strongbox.roles.tls.operations import MODE
 from strongbox.roles.tls.reading import now, reading
 
@@ -46,6 +47,7 @@ def authentication_failures(certificates: HostCertificates, seen: anchors.Seen) 
         return [str(error)]
     keys = {item.key_path for item in authorities.all()}
     stray = sorted(set(authorities.folder.glob("*.key.age")) - keys)
+    stray += sorted(set(authorities.folder.glob("*.key.json")) - keys)
     return [
         # Whoever knows the passphrase could leave one, and later use it as proof of a new CA.
         *(f"{path} has no certificate: unless a rotation was killed, remove it" for path in stray),
@@ -55,7 +57,7 @@ def authentication_failures(certificates: HostCertificates, seen: anchors.Seen) 
 
 
 class Certificates(Part):
-    checks = (CERTIFICATES, KEY_FILES, CLOCKS)
+    checks = (CERTIFICATES, CA_KEYS, KEY_FILES, CLOCKS)
 
     @property
     def questions(self) -> Iterable[Question[Any]]:
@@ -65,6 +67,7 @@ class Certificates(Part):
     def claims(self) -> Iterable[RoleClaim]:
         return (
             RoleClaim(CERTIFICATES, self._certificates, self._stores_seen),
+            RoleClaim(CA_KEYS, self._ca_keys),
             RoleClaim(KEY_FILES, self._files, self._files_seen),
             RoleClaim(CLOCKS, self._clock, f"it differs by less than {_IN_STEP_S} seconds"),
         )
@@ -76,6 +79,10 @@ class Certificates(Part):
             f"{base}: {item}" for base, item in found.decisions.items() if not item.nothing_to_do
         ]
         return authentication_failures(self.here.certificates, found.seen.stores) + due + unused
+
+    def _ca_keys(self) -> Judgement:
+        own = self.here.certificates
+        return once("CA keys", lambda: check_ca_keys(own.settings, own.cluster))
 
     def _stores_seen(self) -> Observed:
         count = len(reading(self.here.certificates).decisions)

@@ -12,6 +12,7 @@ from pydantic import AfterValidator, AliasChoices, BeforeValidator, Field, model
 from strongbox.roles.common.secret_source import Source, command_words
 from strongbox.roles.common.settings import Hostname, RoleSettings, Settings, disagreements
 from strongbox.roles.custody.vault.settings import ADDRESS
+from strongbox.roles.tls.key_services.settings import KeyServiceSettings
 from strongbox.roles.tls.keys import KeyType
 from strongbox.roles.tls.leaf import COMMON_NAME_LIMIT, AuthorityName
 from strongbox.roles.tls.passphrase import DEFAULT_VARIABLE
@@ -147,6 +148,23 @@ class TlsSettings(RoleSettings):
         "the environment once the settings are read. Default, if no source is set: "
         f"{DEFAULT_VARIABLE}.",
     )
+    ca_key_service: KeyServiceSettings | None = Field(
+        default=None,
+        description="The HSM (PKCS#11), Vault transit engine or AWS KMS region in which new CA "
+        "generations get their keys. Default: passphrase-encrypted files in tls_ca_dir. See "
+        "`strongbox help ca-keys`.",
+    )
+    ca_old_key_services: tuple[KeyServiceSettings, ...] = Field(
+        default=(),
+        strict=False,
+        description="Previous values of tls_ca_key_service, needed until the CAs whose keys they "
+        "hold are retired.",
+    )
+    ca_old_key_files: bool = Field(
+        default=False,
+        description="Whether passphrase-encrypted CA keys are still used although "
+        "tls_ca_key_service is set. Needed until those CAs are retired.",
+    )
     key_type: Annotated[KeyType, _refusing(_WEAK_KEYS, KeyType)] = Field(
         default=KeyType.EC_P256,
         strict=False,
@@ -221,6 +239,11 @@ class TlsSettings(RoleSettings):
         return authority is AuthorityName.CLIENTS and self.client_issuer == "external"
 
     @property
+    def ca_key_services(self) -> tuple[KeyServiceSettings, ...]:
+        """Every declared key service, the current one first."""
+        return tuple(filter(None, (self.ca_key_service, *self.ca_old_key_services)))
+
+    @property
     def external_days(self) -> int | None:
         """The lifetime to request from a signer: tls_leaf_days if it is set, else the CA's own."""
         return self.leaf_days if "leaf_days" in self.model_fields_set else None
@@ -237,6 +260,9 @@ _CLUSTER_WIDE = (
     "authority_dir",
     "passphrase_source",
     "authority_days",
+    "ca_key_service",
+    "ca_old_key_services",
+    "ca_old_key_files",
     "client_issuer",
     "external_signer",
 )

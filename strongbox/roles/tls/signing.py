@@ -91,7 +91,7 @@ def _adopt(certificates: HostCertificates, manifests: Sequence[Manifest]) -> boo
 
 def sign_retirements(certificates: HostCertificates) -> None:
     """Sign manifests again that list a retired generation as trusted, if the run can."""
-    if not passphrase.is_available(certificates.settings.passphrase_source):
+    if not authority.can_open_keys(certificates.settings):
         return
     for item in _manifests(certificates):
         if item.lists_retired_as_trusted:

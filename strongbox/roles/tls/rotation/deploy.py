@@ -8,19 +8,20 @@ there.
 from __future__ import annotations
 
 from collections.abc import Callable, Mapping, Sequence, Set
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from functools import partial
 
 from pyinfra import host, logger
 
 from strongbox.roles.common.operations import barrier, once
-from strongbox.roles.tls.authority import Authorities
+from strongbox.roles.tls import anchors, manifest
+from strongbox.roles.tls.authority import Authorities, Stage
 from strongbox.roles.tls.deploy import open_keys, refuse_answers, refuse_strangers
 from strongbox.roles.tls.facts import look, served
 from strongbox.roles.tls.leaf import AuthorityName
 from strongbox.roles.tls.operations import key_and_trust_stores, loose
 from strongbox.roles.tls.plan import Decision
-from strongbox.roles.tls.reading import CertificateError, decided, now, reading
+from strongbox.roles.tls.reading import CertificateError, Reading, decided, now, reading
 from strongbox.roles.tls.requests import all_are_signed
 from strongbox.roles.tls.rotation import operations, table
 from strongbox.roles.tls.rotation.members import Fleet, forwards_to_siem, load, successions
@@ -97,7 +98,8 @@ def _outlook(fleet: Fleet) -> Outlook:
         for name, item in forecasts.items()
         if item.steps[Step.ISSUE] and not fleet.first.settings.signed_outside(name)
     }
-    open_keys(fleet.first, announces | issuing)
+    lost = _lost(fleet, authorities)
+    open_keys(fleet.first, announces | issuing, lost=lost)
     changes, writes = {}, {}
     for step in Step:
         places = {place for item in forecasts.values() for place in item.steps[step]}
@@ -109,6 +111,32 @@ def _outlook(fleet: Fleet) -> Outlook:
     }
     changes[Step.ISSUE] |= {name for (name, _), it in decisions.items() if it.request}
     return Outlook(announces, changes, writes)
+
+
+def _lost(fleet: Fleet, authorities: Authorities) -> set[str]:
+    """Return the IDs of the generations whose keys this run, or an earlier one, declared lost."""
+    known = [item.id for item in authorities.all() if item.name in fleet.settings.authority]
+    if unknown := [item for item in fleet.settings.lost_keys if item not in known]:
+        raise CertificateError(
+            f"rotate_lost_keys: {unknown[0]} is not among the CAs that this run rotates: choose "
+            f"from {', '.join(known)}. Nothing was changed on any host"
+        )
+    manifests = [manifest.read(authorities, name, now()) for name in authorities.generations]
+    return {*fleet.settings.lost_keys, *(item.id for found in manifests for item in found.lost)}
+
+
+def _issuable(fleet: Fleet, found: Reading) -> Reading:
+    """Postpone the certificates that a lost key would have to sign until its successor issues."""
+    authorities = load(fleet)[0]
+    lost = _lost(fleet, authorities)
+
+    def postponed(item: Decision) -> Decision:
+        issuer = authorities.newest(item.wanted.spec.authority, Stage.ISSUING)
+        return (
+            replace(item, issue=False) if issuer.id in lost and not item.wanted.external else item
+        )
+
+    return replace(found, decisions={base: postponed(it) for base, it in found.decisions.items()})
 
 
 def _refuse_unknown_generation(confirmed: str, authorities: Authorities) -> None:
@@ -154,6 +182,10 @@ def _to_replace(fleet: Fleet, authorities: Authorities) -> Sequence[AuthorityNam
                 f"and {successor.key_path.name}, then run again to create another. Nothing was "
                 "changed on any host"
             )
+        issuing = authorities.newest(name, Stage.ISSUING)
+        if {issuing.id, newest.id} & {*fleet.settings.lost_keys}:
+            due.append(name)
+            continue
         if authorities.replacing(name):
             why = "this run continues the rotation to it; run again afterwards"
         elif authorities.replaced_since(name, fresh):
@@ -193,7 +225,9 @@ def _write(fleet: Fleet, foreseen: Outlook, step: Step, what: str) -> None:
     key_and_trust_stores(
         name=f"TLS: {what}",
         certificates=certificates,
-        read=lambda: decided(certificates, look(certificates), fleet.renew_before()),
+        read=lambda: _issuable(
+            fleet, decided(certificates, look(certificates), fleet.renew_before())
+        ),
         only_trust=step is not Step.ISSUE,
         foreseen=host.name in foreseen.changes[step],
         goes_on=True,
@@ -228,7 +262,16 @@ def once_for_all(fleet: Fleet, name: str, work: Callable[..., None], *more: obje
 
 
 def announce_authorities(fleet: Fleet, names: Sequence[AuthorityName]) -> None:
-    operations.announce_authorities(names, partial(load, fleet), fleet.first.settings)
+    lost, authorities = fleet.settings.lost_keys, load(fleet)[0]
+    trusted = [
+        certificate
+        for item in (fleet.hosts.values() if lost else ())
+        for _, own in anchors.manifests(item, reading(item).seen.stores, authorities, now())
+        for certificate in own
+    ]
+    operations.announce_authorities(
+        names, partial(load, fleet), fleet.first.settings, lost, trusted
+    )
 
 
 def replace_expired(fleet: Fleet) -> None:

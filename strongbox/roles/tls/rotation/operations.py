@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Callable, Collection, Mapping, Sequence
 
+from cryptography import x509
 from pyinfra import host, logger, state
 from pyinfra.api.exceptions import OperationError
 from pyinfra.api.operation import operation
@@ -11,10 +12,11 @@ from pyinfra.api.operation import operation
 from strongbox.roles.common.operations import Commands
 from strongbox.roles.common.service import Service
 from strongbox.roles.tls import manifest, new_authority
-from strongbox.roles.tls.authority import Authorities, Stage
+from strongbox.roles.tls.authority import Authorities, Authority, Stage
 from strongbox.roles.tls.certificates import HostCertificates
 from strongbox.roles.tls.facts import look
 from strongbox.roles.tls.identities import Identity
+from strongbox.roles.tls.key_services.creation import destroy_commands
 from strongbox.roles.tls.leaf import AuthorityName
 from strongbox.roles.tls.operations import keyring
 from strongbox.roles.tls.reading import now
@@ -42,7 +44,13 @@ def on_this_machine(work: Callable[[], None]) -> Commands:
     yield from ()
 
 
-def announce_authorities(names: Sequence[AuthorityName], load: Load, settings: TlsSettings) -> None:
+def announce_authorities(
+    names: Sequence[AuthorityName],
+    load: Load,
+    settings: TlsSettings,
+    lost: Collection[str] = (),
+    anchors: Collection[x509.Certificate] = (),
+) -> None:
     for name in names:
         before = manifest.load(load()[0], name, now())
         if not before.signed and not before.authorities.successor(name):
@@ -54,7 +62,7 @@ def announce_authorities(names: Sequence[AuthorityName], load: Load, settings: T
                 f"the new {name} CA signs these too; review them: {'; '.join(kept.values())}"
             )
         made = new_authority.announce(
-            load()[0], name, keyring(settings).passphrase(), now(),
+            load()[0], name, keyring(settings), now(), lost=lost, anchors=anchors,
             days=settings.authority_days, key_type=settings.key_type,
         )  # fmt: skip
         host.log(f"CA {name} g{made.generation} was created: back up {made.key_path}")
@@ -91,13 +99,23 @@ def advance_authorities(
         )
     for name, item in found.items():
         for number, stage in item.changes():
-            new_authority.advance(load()[0].generation(name, number), stage)
+            advanced = new_authority.advance(load()[0].generation(name, number), stage)
             host.log(f"CA {name} g{number} {_SAID[stage]}")
+            if stage is Stage.RETIRED:
+                _tell_how_to_destroy(advanced, next(iter(hosts.values())).settings)
             if (name, stage) == (AuthorityName.ZOOKEEPER, Stage.RETIRED):
                 host.log(
                     "existing ZooKeeper connections stay open: if a key may have leaked, run sudo "
                     "systemctl restart zookeeper on each of its hosts, one at a time"
                 )
+
+
+def _tell_how_to_destroy(retired: Authority, settings: TlsSettings) -> None:
+    if retired.reference:
+        how = destroy_commands(retired.reference, settings.ca_key_services)
+        host.log(f"the key of {retired.id} is no longer needed: {how}")
+    elif settings.ca_key_service:
+        host.log(f"the key of {retired.id} is no longer needed: remove {retired.key_path}")
 
 
 def nobody_waits(

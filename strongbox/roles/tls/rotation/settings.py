@@ -84,6 +84,11 @@ class RotateSettings(RoleSettings):
         "compromise. They cannot connect until their bundles are renewed. For one run: --data "
         "rotate_cut_off=orders,admin@operators.",
     )
+    lost_keys: Names = Field(
+        default=(),
+        description="CA generations whose keys are lost. rotate=ca replaces them without their "
+        "signature. For one run: --data rotate_lost_keys=cluster-g2,clients-g2.",
+    )
     siem_trusts: Annotated[str, AfterValidator(_cluster_generation)] = Field(
         default="",
         description="Confirms that the SIEM in audit_siem trusts this new generation of the "
@@ -98,6 +103,8 @@ class RotateSettings(RoleSettings):
                 "rotate_ca only selects CAs: add --data rotate=ca to replace them, or --data "
                 "rotate=leaf to renew their certificates"
             )
+        if self.lost_keys and self.rotate is not Rotate.CA:
+            raise ValueError("rotate_lost_keys needs a CA rotation: add --data rotate=ca")
         return self
 
     @property

@@ -1,0 +1,29 @@
+"""`strongbox ca policy`: prints the permissions that the CA keys' service has to grant."""
+
+from __future__ import annotations
+
+import click
+
+from strongbox.cli.command import OneLine, declared, inventory_option
+from strongbox.roles.tls.key_services.settings import connect
+
+
+@click.command(name="policy")
+@inventory_option
+def ca_policy(inventory: str) -> None:
+    """Print least-privilege policies for the service that holds the CA keys.
+
+    One policy signs, which is all that the renewal timer needs; one reads the keys' properties,
+    for deploys/verify.py; one creates keys. Contacts no host and no key service.
+
+    \b
+    Example:
+      strongbox ca policy -i inventories/prod.py
+    """
+    cluster = declared(inventory)
+    if not (service := cluster.shared.tls.ca_key_service):
+        raise OneLine(
+            "the CA keys are files, which need no policy: to keep them in an HSM, Vault or AWS "
+            "KMS, set tls_ca_key_service (strongbox help ca-keys)"
+        )
+    click.echo(connect(service).policy(cluster.name))

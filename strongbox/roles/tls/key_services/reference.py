@@ -1,0 +1,96 @@
+"""``<CA>-g<generation>.key.json``, which takes the place of a key file. It holds no secret.
+
+It has only the kind of service and a random ID. The key's name is built from the cluster, the CA
+and the generation, so no edit of the file selects an endpoint, a library or an unrelated key.
+"""
+
+from __future__ import annotations
+
+import json
+import re
+import secrets
+from collections.abc import Sequence
+from dataclasses import dataclass
+from pathlib import Path
+
+from cryptography.hazmat.primitives import hashes
+from cryptography.hazmat.primitives.asymmetric import ec, padding, rsa
+from cryptography.hazmat.primitives.asymmetric.types import PublicKeyTypes
+
+from strongbox.roles.common.errors import OperatorError
+from strongbox.roles.common.text import decode
+from strongbox.roles.tls.key_services.service import (
+    KeyService,
+    KeyServiceError,
+    name_prefix,
+    remote_key,
+)
+from strongbox.roles.tls.key_services.settings import KINDS, KeyServiceSettings, connect
+from strongbox.roles.tls.keys import PrivateKey
+
+SUFFIX = ".key.json"
+_FORMAT = 5
+
+
+@dataclass(frozen=True)
+class KeyReference:
+    kind: str
+    name: str
+
+    def encode(self) -> bytes:
+        content = {"format": _FORMAT, "service": self.kind, "id": self.name.rpartition("_")[2]}
+        return json.dumps(content, indent=2).encode() + b"\n"
+
+    def services(self, declared: Sequence[KeyServiceSettings]) -> list[KeyService]:
+        """Return the declared services that may have the key."""
+        if found := [connect(item) for item in declared if item.kind == self.kind]:
+            return found
+        raise KeyServiceError(
+            f"the key {self.name} is in a {self.kind} key service, but none is declared: add it "
+            "to tls_ca_old_key_services until that CA is retired"
+        )
+
+    def open(self, declared: Sequence[KeyServiceSettings], public: PublicKeyTypes) -> PrivateKey:
+        """Return the key, after a test signature has shown that it belongs to *public*."""
+        is_rsa = isinstance(public, rsa.RSAPublicKey)
+        how = (padding.PKCS1v15(), hashes.SHA256()) if is_rsa else (ec.ECDSA(hashes.SHA256()),)
+        errors = []
+        for service in self.services(declared):
+            key = remote_key(service, self.name, public)
+            try:
+                key.sign(b"strongbox key test\n" + secrets.token_bytes(16), *how)
+            except OperatorError as error:
+                errors.append(error)
+            else:
+                return key
+        raise type(errors[0])("; ".join(map(str, errors)))
+
+
+def _named(path: Path, cluster: str, kind: str, identifier: str) -> KeyReference:
+    return KeyReference(
+        kind, f"{name_prefix(cluster)}{path.name.removesuffix(SUFFIX)}_{identifier}"
+    )
+
+
+def new(path: Path, cluster: str, kind: str) -> KeyReference:
+    """Return an unpredictable name, so that no key can be created, and used, ahead of its CA."""
+    return _named(path, cluster, kind, secrets.token_hex(8))
+
+
+def read(path: Path, cluster: str) -> KeyReference:
+    try:
+        content = json.loads(decode(path.read_bytes()))
+        kind, identifier = content["service"], content["id"]
+        if (
+            content["format"] == _FORMAT
+            and kind in KINDS
+            and re.fullmatch("[0-9a-f]{16}", identifier)
+        ):
+            return _named(path, cluster, kind, identifier)
+    except OSError as error:
+        raise KeyServiceError(f"{path}: {error.strerror}: restore it from Git") from None
+    except (ValueError, KeyError, TypeError, RecursionError):
+        pass
+    raise KeyServiceError(
+        f"{path} is damaged, or a newer strongbox wrote it: restore it from Git, or upgrade"
+    )

@@ -1,0 +1,153 @@
+"""CA keys in the transit engine of Vault or OpenBao."""
+
+from __future__ import annotations
+
+import base64
+from collections.abc import Mapping
+from functools import cached_property
+from typing import TYPE_CHECKING, Any
+
+from cryptography.hazmat.primitives.serialization import load_pem_public_key
+
+from strongbox.roles.custody import custodian
+from strongbox.roles.custody.protocol import CustodyAway, CustodyError
+from strongbox.roles.custody.vault import client
+from strongbox.roles.custody.vault.settings import token
+from strongbox.roles.tls.key_services.service import (
+    POLICY,
+    KeyInfo,
+    KeyServiceAwayError,
+    KeyServiceError,
+    missing,
+    name_prefix,
+)
+from strongbox.roles.tls.keys import KeyType
+
+if TYPE_CHECKING:
+    from strongbox.roles.tls.key_services.settings import KeyServiceSettings
+
+_SETTING = "tls_ca_key_service."
+# The certificate is that of the first version, also after someone rotates the key in Vault.
+_VERSION = "1"
+_EXPOSURE = {
+    "exportable": "is exportable",
+    "allow_plaintext_backup": "allows plaintext backups",
+    "imported_key": "was imported",
+}
+
+
+class Transit:
+    def __init__(self, settings: KeyServiceSettings) -> None:
+        self._settings, self._mount = settings, settings.vault
+
+    def __str__(self) -> str:
+        return f"the transit engine {self._mount!r} of {self._settings.address}"
+
+    def find(self, name: str) -> KeyInfo | None:
+        found = self._ask("keys", name)
+        if found is None:
+            return None
+        exposure = tuple(text for flag, text in _EXPOSURE.items() if found.get(flag))
+        try:
+            public_key = load_pem_public_key(found["keys"][_VERSION]["public_key"].encode())
+        except (KeyError, TypeError, ValueError):
+            return KeyInfo(None, exposure)
+        return KeyInfo(public_key, exposure)
+
+    def create(self, name: str, key_type: KeyType) -> None:
+        body = {"type": "rsa-3072" if key_type is KeyType.RSA_3072 else "ecdsa-p256"}
+        if self._ask("keys", name, body) is None:
+            raise KeyServiceError(f"{self} does not exist: see `strongbox ca policy -i INVENTORY`")
+
+    def sign(self, name: str, data: bytes, is_rsa: bool) -> bytes:
+        # Not a digest, so that Vault's audit log can show what was signed. Its default is RSA-PSS.
+        body = {
+            "input": base64.b64encode(data).decode(),
+            "key_version": _VERSION,
+            "signature_algorithm": "pkcs1v15",
+        }
+        found = self._ask("sign", f"{name}/sha2-256", body)
+        if found is None:
+            raise missing(self, name)
+        try:
+            return base64.b64decode(str(found.get("signature")).rpartition(":")[2])
+        except ValueError:
+            return b""  # fails verification
+
+    def destroy_command(self, name: str) -> str:
+        where = f"-address={self._settings.address} {self._mount}/keys/{name}"
+        return f"vault write {where}/config deletion_allowed=true && vault delete {where}"
+
+    def policy(self, cluster: str) -> str:
+        mount, names = self._mount, f"{name_prefix(cluster)}*"
+        return f"""\
+# For an administrator of Vault; bao takes the same commands.
+export VAULT_ADDR={self._settings.address}
+vault secrets enable -path={mount} transit  # a mount for CA keys only
+# Makes the audit log show each certificate that is signed (base64, not hashed).
+vault secrets tune -audit-non-hmac-request-keys=input {mount}
+
+# To issue and renew certificates: operators, and the renewal timer.
+vault policy write strongbox-{cluster}-ca-sign - <<'END'
+path "{mount}/sign/{names}" {{
+  capabilities = ["update"]
+  allowed_parameters = {{
+    "input" = []
+    "key_version" = []
+    "signature_algorithm" = []
+  }}
+}}
+END
+
+# For deploys/verify.py.
+vault policy write strongbox-{cluster}-ca-read - <<'END'
+path "{mount}/keys/{names}" {{
+  capabilities = ["read"]
+}}
+END
+
+# For `strongbox ca init` and rotate=ca, together with the policy to sign.
+vault policy write strongbox-{cluster}-ca-create - <<'END'
+path "{mount}/keys/{names}" {{
+  capabilities = ["read", "update"]
+  allowed_parameters = {{
+    "type" = ["ecdsa-p256", "rsa-3072"]
+  }}
+}}
+END"""
+
+    def _ask(
+        self, action: str, name: str, body: Mapping[str, str] | None = None
+    ) -> dict[str, Any] | None:
+        """Return Vault's answer, or None if the key or the mount does not exist."""
+        path = f"{self._mount}/{action}/{name}"
+        try:
+            return self._client.ask(path, body)
+        except (client.VaultError, client.VaultInternalError) as error:
+            if "minimum encryption" in error.text:
+                raise KeyServiceError(
+                    f"{self} no longer signs with version {_VERSION} at {path}: set the key's "
+                    "min_encryption_version to 0"
+                ) from None
+            if isinstance(error, client.VaultInternalError):
+                raise KeyServiceAwayError(f"{self}: {error}") from None
+            if error.status == 404 or "key not found" in error.text:
+                return None
+            fix = POLICY if error.status == 403 else "check Vault's log"
+            raise KeyServiceError(f"{self} refuses {path} ({error}): {fix}") from None
+        except CustodyAway as error:
+            raise KeyServiceAwayError(f"{self}: {error}") from None
+        except CustodyError as error:
+            raise KeyServiceError(f"{self}: {error}") from None
+
+    @cached_property
+    def _client(self) -> client.VaultClient:
+        roots = custodian.certificates(self._settings.ca_file, f"{_SETTING}ca_file")
+        return client.VaultClient(self._settings.address.rstrip("/"), self._login, roots, _SETTING)
+
+    def _login(self) -> str | client.AppRole:
+        settings, file = self._settings, self._settings.secret_id_file
+        if not settings.role_id:
+            return token(settings.token_file, f"set {_SETTING}role_id and .secret_id_file")
+        secret_id = client.secret_id(custodian.secret("Vault secret ID", file), file)
+        return client.AppRole(settings.approle, settings.role_id, secret_id)
