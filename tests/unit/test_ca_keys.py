@@ -3,6 +3,7 @@
 import hashlib
 import json
 import secrets
+import shutil
 from pathlib import Path
 from types import SimpleNamespace
 
@@ -24,6 +25,7 @@ from strongbox.roles.tls.settings import TlsSettings
 from tests import softhsm, vault
 
 from .ca_directory import NOW, PASSPHRASE, load, plant, snapshot
+from .test_messages_bundles import INVENTORY, ORDERS, site  # noqa: F401
 from .tls_support import CLUSTER, YEAR, FastAge
 
 NAME = AuthorityName.CLUSTER
@@ -358,3 +360,22 @@ def test_the_stored_format_opens():
 def test_bad_settings_are_refused(service):
     with refused("tls_ca_key_service"):
         TlsSettings.load({"tls_ca_key_service": service})
+
+
+def test_commands_need_no_passphrase(site, tmp_path, hsm, monkeypatch):  # noqa: F811
+    shutil.rmtree("ca")
+    site.settings |= {"tls_ca_key_service": hsm, "metrics_port": 9100}
+    site.declare(orders=ORDERS)
+    monkeypatch.setattr(authority, "read", lambda _: pytest.fail("the passphrase was read"))
+    for command, said in {
+        "ca init": "in the pkcs11 key service",
+        "ca show": "cluster-g1: key strongbox_payments_cluster-g1_",
+        "ca policy": "C_Sign",
+        "client payments": "",  # a writer, whose key is signed into the manifest
+        "client ann --operator": "",
+        "messages settings billing": "",
+        "metrics": "",
+        "ca sign": "nothing to do",
+    }.items():
+        result = site.run(*command.split(), *INVENTORY)
+        assert result.exit_code == 0 and said in result.output, result.output

@@ -88,6 +88,6 @@ def connect(settings: KeyServiceSettings) -> KeyService:
     """Return this process's only client of a service, so that a failed login is not repeated."""
     from strongbox.roles.tls.key_services import aws_kms, pkcs11, vault
 
-    kinds = {"pkcs11": pkcs11.Token, "vault": vault.Transit, "aws_kms": aws_kms.AwsKms}
-    service: KeyService = kinds[settings.kind](settings)
-    return service
+    if settings.pkcs11:
+        return pkcs11.Token(settings)
+    return vault.Transit(settings) if settings.vault else aws_kms.AwsKms(settings)
