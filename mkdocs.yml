@@ -55,6 +55,7 @@ nav:
       - certificates.md
       - rotation.md
       - external-ca.md
+      - ca-keys.md
       - revocation.md
   - Clients:
       - access.md

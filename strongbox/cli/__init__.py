@@ -16,6 +16,7 @@ from strongbox.cli import search
 from strongbox.cli.access import access
 from strongbox.cli.adopt import adopt
 from strongbox.cli.audit import audit
+from strongbox.cli.ca_policy import ca_policy
 from strongbox.cli.ca_sign import ca_sign
 from strongbox.cli.certs import certs as certs_command
 from strongbox.cli.certs import revoke
@@ -300,6 +301,7 @@ def ca() -> None:
     """
 
 
+ca.add_command(ca_policy)
 ca.add_command(ca_sign)
 
 
@@ -318,13 +320,14 @@ def ca_init(inventory: str) -> None:
     """
     cluster = declared(inventory)
     settings = cluster.shared.tls
-    secret = passphrase.read(settings.passphrase_source)
-    passphrase.require_strong(secret)
+    keyring = authority.Keyring.of(settings)
+    if not keyring.service:
+        passphrase.require_strong(keyring.passphrase())
     try:
         authorities = new_authority.create(
             settings.authority_dir,
             cluster.name,
-            secret,
+            keyring,
             datetime.datetime.now(datetime.UTC),
             days=settings.authority_days,
             key_type=settings.key_type,
@@ -368,3 +371,6 @@ def _show_authorities(authorities: authority.Authorities) -> None:
     ]
     shown = table(("subject", "stage", "days left", "sha256"), rows)
     Console(highlight=False, width=140).print(shown)
+    for item in authorities.all():
+        if held := item.reference:
+            click.echo(f"{item.id}: key {held.name} in the {held.kind} key service")

@@ -13,7 +13,8 @@ from strongbox.cli.command import OneLine, declared, inventory_option
 from strongbox.cli.messages import to_do, warn_if_unsigned
 from strongbox.declared.cluster import Cluster
 from strongbox.roles.kafka.users import MECHANISMS, password
-from strongbox.roles.tls import client_bundle, identities, passphrase
+from strongbox.roles.tls import client_bundle, identities
+from strongbox.roles.tls.authority import can_open_keys
 from strongbox.roles.tls.bearer import Bearer
 from strongbox.roles.tls.client_bundle import Client, Issuer, Login
 from strongbox.roles.tls.findings import summary
@@ -110,7 +111,7 @@ def client(
         raise OneLine(problem)
     issuer = Issuer.of(cluster.shared.tls, cluster.name)
     has_certificate = not own_key and (not login or login.certificate)
-    if not (has_certificate or passphrase.is_available(cluster.shared.tls.passphrase_source)):
+    if not (has_certificate or can_open_keys(cluster.shared.tls)):
         issuer = replace(issuer, unanchored=True)
         click.echo(
             "strongbox: the CA certificates in this bundle are not proven, as the CA passphrase is "

@@ -227,6 +227,9 @@ REQUIREMENTS: dict[str, Requirement] = {
     "SC-28(1)": Requirement(
         NIST, "Cryptographic protection at rest", "copies that applications keep elsewhere"
     ),
+    "SC-28(3)": Requirement(
+        NIST, "Protected storage for cryptographic keys", "keys other than those of the CAs"
+    ),
     "SC-39": Requirement(
         NIST, "Process isolation", "processes of other software on the host"
     ),

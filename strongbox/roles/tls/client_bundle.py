@@ -25,7 +25,7 @@ from strongbox.roles.common.programs import program
 from strongbox.roles.common.secret_source import Secret
 from strongbox.roles.common.settings import client_name
 from strongbox.roles.common.text import decode
-from strongbox.roles.tls import authority, identities, manifest, passphrase, stores
+from strongbox.roles.tls import authority, identities, manifest, stores
 from strongbox.roles.tls import leaf as leaves
 from strongbox.roles.tls.authority import Authorities, Authority, Keyring
 from strongbox.roles.tls.bearer import LOGIN, PROVIDER, Bearer, quoted
@@ -167,7 +167,7 @@ class Issuer:
     def of(cls, settings: TlsSettings, cluster: str) -> Issuer:
         return cls(
             authority.load(settings.authority_dir, cluster),
-            Keyring(lambda: passphrase.read(settings.passphrase_source)),
+            Keyring.of(settings),
             datetime.timedelta(days=settings.leaf_days),
             datetime.datetime.now(datetime.UTC),
             settings.key_type,
