@@ -47,7 +47,7 @@ public class RenewedTls implements SslEngineFactory {
         @Override
         void check(KeyStore keys, KeyStore trusted, Password password) throws GeneralSecurityException {
             super.check(keys, trusted, password);
-            accept(trusting(trusted), keys.getCertificateChain(keys.aliases().nextElement()));
+            checkOwnCertificate(keys, trusted);
         }
     }
 
@@ -78,6 +78,9 @@ public class RenewedTls implements SslEngineFactory {
     public void configure(Map<String, ?> configs) {
         this.configs = configs;
         now = made(configs, password(configs));
+        if (HybridTls.offersHybrid(now.createClientSslEngine("localhost", 0, null))) {
+            HybridTls.record("hybrid-offered");
+        }
         ALL.add(this);
     }
 
@@ -195,6 +198,11 @@ public class RenewedTls implements SslEngineFactory {
         if (!signature.verify(signed)) {
             throw new CertificateException("the key is not the certificate's");
         }
+    }
+
+    /** Refuses a certificate that peers with the same truststore would refuse. */
+    static void checkOwnCertificate(KeyStore keys, KeyStore trusted) throws GeneralSecurityException {
+        accept(trusting(trusted), keys.getCertificateChain(keys.aliases().nextElement()));
     }
 
     synchronized void use(DefaultSslEngineFactory next) throws GeneralSecurityException {
