@@ -391,6 +391,7 @@ def _across(cluster: Cluster) -> list[str]:
     ]
     problems += _connectors(cluster)
     problems += _access(cluster)
+    problems += _key_exchange(cluster)
     problems += _custody(cluster)
     problems += [line for node in cluster.nodes.values() for line in _metrics(node)]
     problems += ebs_settings.problems(of("ebs"), first.custody.kms_key)
@@ -485,6 +486,28 @@ def _metadata(cluster: Cluster) -> list[str]:
     return [
         f"neither group {ZOOKEEPERS!r} nor {CONTROLLERS!r} has a host: brokers need one of them, "
         "so add KRaft controllers or ZooKeeper servers to the inventory"
+    ]
+
+
+def _key_exchange(cluster: Cluster) -> list[str]:
+    """The cluster's own traffic is hybrid-only just if all of it runs between its Kafka nodes."""
+    if not (cluster.zookeepers or cluster.joins):
+        return []
+    declared = {
+        "kafka_internal_key_exchange": cluster.kafka and cluster.kafka.is_internal_hybrid,
+        "controller_key_exchange": any(
+            node.controller and node.controller.is_hybrid for node in cluster.nodes.values()
+        ),
+    }
+    why = (
+        "during a takeover, as the old nodes cannot be checked: finish it and remove kafka_joins"
+        if cluster.joins
+        else "with ZooKeeper, whose ports cannot require it: migrate to KRaft"
+    )
+    return [
+        f"{setting} = 'hybrid' is refused {why} first, or set 'any'"
+        for setting, is_hybrid in declared.items()
+        if is_hybrid
     ]
 
 

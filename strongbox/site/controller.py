@@ -38,7 +38,14 @@ def host(cluster: Cluster, node: Node) -> ControllerHost:
 def stores(cluster: Cluster, node: Node) -> Mapping[str, Store]:
     # Down before a migration; whoever asks for certificates does not look how far that is.
     settings, is_down = _settings(node), cluster.controllers_wait
-    port = Listener(settings.port, "kafka", "cluster", settings.listener, optional=is_down)
+    port = Listener(
+        settings.port,
+        "kafka",
+        "cluster",
+        settings.listener,
+        optional=is_down,
+        hybrid=settings.is_hybrid,
+    )
     spec = leaf.controller(cluster.name, node.common.hostname, node.common.addresses)
     own = {_store(node): Store(spec, (port,), shown_as="cluster")}
     if not cluster.zookeepers:

@@ -51,9 +51,10 @@ def stores(cluster: Cluster, node: Node) -> Mapping[str, Store]:
     settings, common = node.kafka, node.common
     assert settings is not None
     tls = Layout(common.base_dir).tls
+    hybrid = settings.is_internal_hybrid
     internal = Store(
         leaf.broker_internal(cluster.name, common.hostname, common.addresses),
-        (Listener(settings.internal_port, "kafka", "cluster", "INTERNAL"),),
+        (Listener(settings.internal_port, "kafka", "cluster", "INTERNAL", hybrid=hybrid),),
         shown_as="cluster",
     )
     entrances = {
@@ -89,10 +90,11 @@ def _entrance(cluster: Cluster, node: Node, settings: KafkaSettings, item: Entra
                 LOGIN if item.login or item.provider else "kafka",
                 "clients",
                 item.name,
-                protocols=settings.client_tls_protocols,
+                protocols=settings.tls_protocols(item),
                 certificate=item.certificate,
                 for_peers=False,
                 reached=item.reached(name),
+                hybrid=item.hybrid,
             ),
         ),
         shown_as="clients" if strange else "",

@@ -12,6 +12,7 @@ from pyinfra.context import ctx_host
 from strongbox.declared.cluster import Cluster
 from strongbox.roles.common.operations import in_run, once
 from strongbox.roles.volumes.operations import refuse_while_locked
+from strongbox.site import key_exchange
 from strongbox.site.hosts import site
 
 _UNCHANGED = "Nothing was changed."
@@ -27,6 +28,7 @@ def refuse_obstacles(cluster: Cluster) -> None:
 def _everywhere(cluster: Cluster) -> list[str]:
     names = sorted(filter(in_run, cluster.nodes))
     found = [line for name in names for line in _of(cluster, name)]
+    found += key_exchange.problems(site(cluster, host.name))
     return found + _refused(partial(refuse_while_locked, site(cluster, host.name).all_volumes))
 
 

@@ -21,6 +21,7 @@ class Listener:
     :param optional: only some hosts have it open, such as the leader's port.
     :param reached: ``host:port`` for its users, if that is not the host's.
     :param server_name: the SAN that its clients check, if that is not the host's name.
+    :param hybrid: it must refuse every classical key exchange.
     """
 
     port: int
@@ -33,3 +34,4 @@ class Listener:
     optional: bool = False
     reached: str = ""
     server_name: str = ""
+    hybrid: bool = False

@@ -12,6 +12,7 @@ from typing_extensions import override
 from strongbox.roles.common import jvm
 from strongbox.roles.common.java_host import ServiceSettings
 from strongbox.roles.common.kafka_node import CONTROLLER
+from strongbox.roles.common.key_exchange import KeyExchange
 from strongbox.roles.common.settings import Port, disagreements, duplicates
 
 _LEAST_HEAP_MIB = 128
@@ -55,6 +56,11 @@ class ControllerSettings(ServiceSettings):
         description="Name of the controller listener. Set another name only if `strongbox adopt` "
         "says so, when these controllers take over from existing ones. It cannot be changed later.",
     )
+    key_exchange: KeyExchange = Field(
+        default="any",
+        description="Key exchange of the controller listener: `hybrid` accepts only hybrid ML-KEM "
+        "groups. See `strongbox help key-exchange`.",
+    )
     heap: Annotated[str, AfterValidator(jvm.heap(_LEAST_HEAP_MIB))] = Field(
         default="512m", description="JVM heap size, such as 512m or 2g."
     )
@@ -64,6 +70,10 @@ class ControllerSettings(ServiceSettings):
         "times as long while the process is still busy.",
     )
     _old: Collection[int] = PrivateAttr(())
+
+    @property
+    def is_hybrid(self) -> bool:
+        return self.key_exchange == "hybrid"
 
     @property
     def old(self) -> Collection[int]:
@@ -96,6 +106,6 @@ def problems(hosts: Mapping[str, ControllerSettings]) -> list[str]:
         )
     found += [
         f"controller_{field} differs between {who}: set it once for the group controllers"
-        for field, who in disagreements(hosts, ["port", "listener"]).items()
+        for field, who in disagreements(hosts, ["port", "listener", "key_exchange"]).items()
     ]
     return found

@@ -90,7 +90,7 @@ def _service(rendered: Rendered) -> tuple[list[ManagedFile], dict[str, str]]:
 
 def _listener(host: BrokerHost, item: Entrance) -> dict[str, Any]:
     """A port with TLS in the words of the template, and who is who there."""
-    cluster, protocols = host.common.cluster, host.settings.client_tls_protocols
+    cluster, protocols = host.common.cluster, host.settings.tls_protocols(item)
     rules: list[str] = []  # for owners of certificates, where no class of ours says it
     principals = ""
     logins: Mapping[str, Mapping[str, str]] = {}  # what each mechanism is told
@@ -127,6 +127,7 @@ def _listener(host: BrokerHost, item: Entrance) -> dict[str, Any]:
         "protocol": f"{item.name}:{'SASL_SSL' if logins else 'SSL'}",
         "client_auth": "required" if item.certificate else "none",
         "protocols": protocols,
+        "hybrid": item.hybrid,
         "cipher_suites": (*TLS13, *(_TLS12 if "TLSv1.2" in protocols else ())),
         "store": host.stores.listening[item.name],
         "logins": logins,
@@ -147,7 +148,7 @@ _TEMPLATES.filters["property_value"] = _property_value
 
 def _rendered(host: BrokerHost) -> Rendered:
     settings, port = host.settings, host.settings.internal_port
-    internal = Entrance("INTERNAL", port, True, False, "", port)
+    internal = Entrance("INTERNAL", port, True, False, "", port, hybrid=settings.is_internal_hybrid)
     words = {
         "title": "broker",
         "writable": [host.layout.root, *host.data_volumes],

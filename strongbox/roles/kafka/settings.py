@@ -13,6 +13,7 @@ from pydantic import AfterValidator, AliasChoices, BeforeValidator, Field, model
 from strongbox.roles.common import jvm, kafka_configs
 from strongbox.roles.common.java_host import ServiceSettings
 from strongbox.roles.common.kafka_node import ADMIN_PRINCIPAL, BROKER_PRINCIPAL
+from strongbox.roles.common.key_exchange import KeyExchange
 from strongbox.roles.common.plan import Takeover
 from strongbox.roles.common.settings import (
     HOSTNAME,
@@ -147,6 +148,11 @@ class AddedListener(Settings):
         description="Authentication: a client certificate (mTLS), a SASL/SCRAM password, both, or "
         "an OIDC token (SASL/OAUTHBEARER).",
     )
+    key_exchange: KeyExchange = Field(
+        default="any",
+        description="`hybrid` accepts only TLS 1.3 with hybrid ML-KEM groups. See `strongbox help "
+        "key-exchange`.",
+    )
     advertised: Annotated[str, AfterValidator(_advertised)] = Field(
         default="",
         description="Advertised address behind a load balancer or NAT, as NAME or NAME:PORT. "
@@ -251,6 +257,7 @@ class Entrance:
     :param provider: whose tokens it takes, in place of certificates and passwords.
     :param people: domains of the people who come in with such tokens.
     :param applications: who comes in with those certificates or tokens.
+    :param hybrid: it accepts only hybrid key exchange.
     """
 
     name: str
@@ -264,6 +271,7 @@ class Entrance:
     provider: Provider | None = None
     people: tuple[str, ...] = ()
     applications: Mapping[str, Application] = field(default_factory=dict)
+    hybrid: bool = False
 
     @property
     def store(self) -> str:
@@ -311,6 +319,16 @@ class KafkaSettings(ServiceSettings):
         default=PROTOCOLS,
         strict=False,
         description="TLS versions of the client listeners. All other connections use TLS 1.3.",
+    )
+    client_key_exchange: KeyExchange = Field(
+        default="any",
+        description="Key exchange of the CLIENT listener: `hybrid` accepts only TLS 1.3 with "
+        "hybrid ML-KEM groups. See `strongbox help key-exchange`.",
+    )
+    internal_key_exchange: KeyExchange = Field(
+        default="any",
+        description="Key exchange of the INTERNAL listener: `hybrid` accepts only hybrid ML-KEM "
+        "groups, and requires KRaft. See `strongbox help key-exchange`.",
     )
     listeners: dict[str, AddedListener] = Field(
         default={},
@@ -457,6 +475,14 @@ class KafkaSettings(ServiceSettings):
         return self
 
     @property
+    def is_internal_hybrid(self) -> bool:
+        return self.internal_key_exchange == "hybrid"
+
+    def tls_protocols(self, entrance: Entrance) -> tuple[str, ...]:
+        """Return a client listener's TLS versions. TLS 1.2 has no hybrid key exchange."""
+        return ("TLSv1.3",) if entrance.hybrid else self.client_tls_protocols
+
+    @property
     def in_sync(self) -> int:
         """The `min.insync.replicas` of brokers."""
         of = self.joins if self.joins and self.with_others else self
@@ -493,6 +519,7 @@ class KafkaSettings(ServiceSettings):
             False,
             self.client_advertised_name or "",
             self.client_advertised_port or self.client_port,
+            hybrid=self.client_key_exchange == "hybrid",
         )
         return client, *(self._added(name) for name in sorted(self.listeners))
 
@@ -536,6 +563,7 @@ class KafkaSettings(ServiceSettings):
                 name,
                 item.port,
                 item.auth,
+                item.key_exchange,
                 item.issuers,
                 item.provider,
                 item.people,
@@ -551,6 +579,7 @@ class KafkaSettings(ServiceSettings):
         return Entrance(
             name, item.port, "certificate" in ways, "scram" in ways, host, int(port or item.port),
             item.names, item.issuers, item.provider, item.people, item.applications,
+            item.key_exchange == "hybrid",
         )  # fmt: skip
 
     @property
@@ -585,6 +614,8 @@ _CLUSTER_WIDE = (
     "internal_port",
     "client_auth",
     "client_tls_protocols",
+    "client_key_exchange",
+    "internal_key_exchange",
     "reauth_s",
     "users",
     "users_complete",

@@ -1,0 +1,98 @@
+"""Whether a host's TLS clients and its running service have hybrid key exchange.
+
+A client is judged by the ClientHello that it sends, not by its version, so a backport counts and
+a crypto policy that switches the groups off does too. A bundle's check.py uses this as well:
+Python 3.8.
+"""
+
+from __future__ import annotations
+
+import os
+import socket
+import ssl
+import subprocess
+import time
+from contextlib import suppress
+from dataclasses import dataclass
+
+from strongbox.roles.common.client_hello import has_hybrid_group, read_tls_record
+
+#: Files that HybridTls.java creates in the unit's runtime directory.
+OFFERED, REQUIRED = "hybrid-offered", "hybrid-required-"
+_CLIENT_STARTS_S = 120
+_KEYTOOL = ("-m", "java.base/sun.security.tools.keytool.Main", "-printcert", "-sslserver")
+_SMALL_JVM = ("-Xmx64m", "-XX:+UseSerialGC", "-XX:TieredStopAtLevel=1", "-XX:-UsePerfData")
+
+
+@dataclass(frozen=True)
+class Process:
+    """A service's process, which may run another Java or configuration than the one on disk.
+
+    :param offers: its outgoing connections offer a hybrid group.
+    :param requires: its hybrid-only listeners, by the names of their keystores.
+    """
+
+    running: bool = False
+    offers: bool = False
+    requires: tuple[str, ...] = ()
+
+
+@dataclass(frozen=True)
+class Clients:
+    """Whether each TLS client of a host offers a hybrid group; None if it does not run."""
+
+    java: bool | None = None
+    python: bool | None = None
+    openssl: bool | None = None
+
+
+def process(unit: str, runtime: str = "/run") -> Process:
+    """systemd removes the runtime directory when the process ends, so no file outlives it."""
+    try:
+        names = sorted(os.listdir(f"{runtime}/strongbox-{unit}"))  # noqa: PTH208
+    except FileNotFoundError:
+        return Process()
+    requires = tuple(name[len(REQUIRED) :] for name in names if name.startswith(REQUIRED))
+    return Process(True, OFFERED in names, requires)
+
+
+def clients(java: str) -> Clients:
+    return Clients(
+        java=program_offers_hybrid(java, *_SMALL_JVM, *_KEYTOOL),
+        python=python_offers_hybrid(),
+        openssl=program_offers_hybrid("openssl", "s_client", "-connect"),
+    )
+
+
+def python_offers_hybrid() -> bool:
+    sent = ssl.MemoryBIO()
+    client = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT).wrap_bio(ssl.MemoryBIO(), sent, False, "probe")
+    with suppress(ssl.SSLWantReadError):
+        client.do_handshake()
+    return has_hybrid_group(sent.read())
+
+
+def program_offers_hybrid(*command: str) -> bool | None:
+    """Let a program connect to a loopback port, and read its ClientHello. None if it sends none.
+
+    :param command: takes HOST:PORT as its last argument.
+    """
+    with suppress(OSError), socket.create_server(("127.0.0.1", 0)) as server:
+        server.settimeout(0.1)
+        words, null = [*command, f"127.0.0.1:{server.getsockname()[1]}"], subprocess.DEVNULL
+        with subprocess.Popen(words, stdin=null, stdout=null, stderr=null) as client:
+            try:
+                hello = _first_record(server, client)
+            finally:
+                client.kill()
+        return has_hybrid_group(hello) if hello else None
+    return None
+
+
+def _first_record(server: socket.socket, client: subprocess.Popen[bytes]) -> bytes:
+    deadline = time.monotonic() + _CLIENT_STARTS_S
+    while client.poll() is None and time.monotonic() < deadline:
+        with suppress(socket.timeout), server.accept()[0] as connection:
+            connection.settimeout(_CLIENT_STARTS_S)
+            return read_tls_record(connection)
+    return b""

@@ -1,0 +1,55 @@
+"""A run asks all hosts before a listener becomes hybrid-only, and tests what it installs."""
+
+from strongbox.roles.common.facts import END
+from strongbox.roles.common.host.key_exchange import Clients, Process
+from tests.answers import answer
+from tests.fake.conftest import ended
+
+DEPLOY = """
+from pyinfra import host, state
+from pyinfra.api.exceptions import OperationError
+from strongbox.roles.common.operations import once
+from strongbox.roles.common.session import begin
+from strongbox.site import key_exchange, site
+
+begin()
+here = site(state.strongbox_cluster, host.name)
+if found := once("problems", lambda: key_exchange.problems(here)):
+    raise OperationError(found[0])
+here.part(key_exchange.HybridKeyExchange).install()
+"""
+ALL = Clients(True, True, True)
+
+
+def run(inventory, pyinfra, tmp_path, *options, missing=(), exchange="hybrid", **clients):
+    for name in (f"{kind}{number}" for kind in ("zk", "kafka") for number in (1, 2, 3)):
+        inventory.data(name)["fake_responses"] = {
+            "key_exchange.process": answer(Process(running=True)),
+            "key_exchange.clients": answer(clients.get(name, ALL)),
+            "dpkg-query": [*missing, END],
+        }
+    inventory.everywhere(kafka_client_key_exchange=exchange)
+    (tmp_path / "step.py").write_text(DEPLOY)
+    return pyinfra(inventory, str(tmp_path / "step.py"), *options)
+
+
+def test_applications_are_warned_of_once(inventory, pyinfra, tmp_path):
+    output = ended(run(inventory, pyinfra, tmp_path, "--dry"), 0)
+    assert output.count("applications without X25519MLKEM768 cannot connect") == 1
+
+
+def test_an_old_openssl_outside_the_limit_is_refused(inventory, pyinfra, tmp_path):
+    old = Clients(False, False, False)
+    result = run(inventory, pyinfra, tmp_path, "--dry", "--limit", "@fake/kafka1", zk2=old)
+    ended(result, 1, "zk2: python3 and openssl have no hybrid key exchange")
+
+
+def test_the_default_asks_for_nothing(inventory, pyinfra, tmp_path):
+    result = run(inventory, pyinfra, tmp_path, "-y", exchange="any", kafka1=Clients())
+    assert "hybrid" not in ended(result, 0)
+
+
+def test_a_java_that_the_run_installs_is_tested_afterwards(inventory, pyinfra, tmp_path):
+    new = {"missing": ["missing openjdk-21-jre-headless"], "kafka2": Clients(False, True, True)}
+    ended(run(inventory, pyinfra, tmp_path, "--dry", **new), 0, "test /usr/bin/java, python3")
+    ended(run(inventory, pyinfra, tmp_path, "-y", **new), 1, "kafka2: /usr/bin/java (common_java)")
