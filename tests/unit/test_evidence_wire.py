@@ -111,8 +111,8 @@ def test_a_key_exchange_group_is_reported_as_a_preference():
     looked = {"zk1": Looked(wire={"answers": [answer() | {"group": "X25519MLKEM768"}]})}
     found = next(it for it in judge.judge(hosts(), looked, NOW) if it.check.id == "wire.cipher")
     assert found.evidence == (
-        "port 9093 from 1 host: TLS_AES_256_GCM_SHA384 (prefers key exchange X25519MLKEM768, and "
-        "may accept others)",
+        "port 9093 from 1 host: TLS_AES_256_GCM_SHA384 (key exchange: offers hybrid, "
+        "X25519MLKEM768)",
     )
 
 

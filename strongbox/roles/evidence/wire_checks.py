@@ -6,13 +6,14 @@ import base64
 import datetime
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from contextlib import suppress
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from typing import Any, NamedTuple
 
 from cryptography import x509
 from cryptography.exceptions import InvalidSignature, UnsupportedAlgorithm
 
 from strongbox.roles.common.claims import counted
+from strongbox.roles.common.client_hello import HYBRID_GROUPS
 from strongbox.roles.common.listener import LOGIN, Listener
 from strongbox.roles.evidence.checking import Judge, check, made_in, several
 from strongbox.roles.evidence.model import CouldNotLook, Expected, Judgement
@@ -24,6 +25,10 @@ _CIPHERS = {
 }  # fmt: skip
 _NO_HANDSHAKE = (
     "no handshake was completed: see the results of wire.open and wire.version for this port"
+)
+_STAYS_CLASSICAL = (
+    "not covered, and classical: SSH to the hosts, keys wrapped with age, certificates and "
+    "signatures"
 )
 
 
@@ -139,6 +144,10 @@ def _version(at: Meeting) -> Iterator[str]:
     if old:
         yield f"accepts {old}"
     version = at.answer["met"].get("version")
+    if version == "" and at.port.listener.hybrid and not old:
+        raise CouldNotLook(
+            f"no handshake ({at.answer['met']['why']}): the probing host needs OpenSSL 3.5"
+        )
     if version == "":
         yield f"does not accept TLS 1.2 or 1.3: {at.answer['met']['why']}"
     elif version and version not in at.port.listener.protocols and version != old:
@@ -150,11 +159,27 @@ def _version(at: Meeting) -> Iterator[str]:
         )
 
 
+def key_exchange(answer: Mapping[str, Any]) -> str:
+    """Return "classical", "offers hybrid" or "hybrid only"; empty if the port named no group.
+
+    The preferred group does not show that others are refused: only a classical ClientHello does.
+    """
+    if not (group := answer.get("group")):
+        return ""
+    if group not in HYBRID_GROUPS.values():
+        return "classical"
+    return "hybrid only" if answer.get("classical") == "" else "offers hybrid"
+
+
+def _key_exchange_seen(answer: Mapping[str, Any]) -> str:
+    if kind := key_exchange(answer):
+        return f"key exchange: {kind}, {answer['group']}"
+    return "key exchange: classical" if answer["met"].get("version") == "TLSv1.2" else ""
+
+
 def _agreed(answer: Mapping[str, Any]) -> str:
-    """The group is the server's choice among all, so it does not show that others are refused."""
-    group = answer.get("group")
-    prefers = f" (prefers key exchange {group}, and may accept others)" if group else ""
-    return f"{answer['met'].get('cipher')}{prefers}"
+    seen = _key_exchange_seen(answer)
+    return f"{answer['met'].get('cipher')}{f' ({seen})' if seen else ''}"
 
 
 @check(
@@ -176,6 +201,31 @@ def _cipher(at: Meeting) -> Iterator[str]:
             "no response to a ClientHello with weak ciphers in time: check the service's load and "
             "any firewall in between, then run again"
         )
+
+
+@_each(
+    lambda answer: _key_exchange_seen(answer) if "group" in answer else "",
+    lambda listener: listener.hybrid,
+)
+def _refuses_classical(at: Meeting) -> Iterator[str]:
+    if "group" not in at.answer:
+        return
+    kind = key_exchange(at.answer)
+    accepted = at.answer["group"] if kind == "classical" else at.answer.get("classical")
+    if accepted := accepted or at.answer.get("old"):
+        yield f"answers a classical ClientHello with {accepted}: run deploys/site.py"
+    elif kind != "hybrid only":
+        raise CouldNotLook("no clear response to the ClientHellos that test its key exchange")
+
+
+@check(
+    "wire.hybrid",
+    "Ports that are declared hybrid accept only hybrid ML-KEM key exchange",
+    "SC-8(1)", "SC-13", where=lambda declared: any(item.hybrid for item in declared.listeners),
+)  # fmt: skip
+def _hybrid(declared: Expected, ports: Sequence[Port]) -> Judgement:
+    found = _refuses_classical(declared, ports)
+    return replace(found, seen=f"{found.seen}; {_STAYS_CLASSICAL}") if found.seen else found
 
 
 def _certificate(answer: Mapping[str, Any]) -> x509.Certificate:

@@ -9,6 +9,8 @@ where it was asked for, ``plain`` (the same without TLS), ``other`` (with a cert
 authority), ``old`` and ``weak`` (the version that was agreed to with an old greeting, and with weak
 ciphers only; empty when it was refused). With the roots of an external CA, also ``untrusted``: why
 the presented chain does not lead to them, empty when it does.
+``group`` is the key exchange that the port prefers. If that is a hybrid one, ``classical`` is what
+it agrees to without one.
 
 A refusal is an alert or a connection that was closed after something was said. Where neither a
 refusal nor a welcome showed, such as with a host that is too busy to answer, there is None.
@@ -18,7 +20,6 @@ from __future__ import annotations
 
 import base64
 import json
-import os
 import re
 import socket
 import ssl
@@ -29,6 +30,13 @@ from concurrent.futures import ThreadPoolExecutor
 from contextlib import suppress
 from typing import Any
 
+from strongbox.roles.common.client_hello import (
+    ALL_GROUPS,
+    CLASSICAL_GROUPS,
+    HYBRID_GROUPS,
+    selected_group,
+)
+from strongbox.roles.common.client_hello import greeting as greeting
 from strongbox.roles.common.peer import context, in_memory
 
 # Of a host that is busy; the others say at once what they think of a stranger.
@@ -61,14 +69,6 @@ _WEAK = (
     0xC004, 0xC005, 0xC00E, 0xC00F, 0xC025, 0xC026, 0xC029, 0xC02A,  # ECDH, CBC
     0xC02D, 0xC02E, 0xC031, 0xC032,  # ECDH, GCM
 )  # fmt: skip
-# "TLS Supported Groups" there, the best first: quantum computers do not break those with MLKEM.
-_GROUPS = {
-    0x11EC: "X25519MLKEM768", 0x11EB: "SecP256r1MLKEM768", 0x11ED: "SecP384r1MLKEM1024",
-    0x001D: "x25519", 0x0017: "secp256r1", 0x0018: "secp384r1", 0x0019: "secp521r1",
-    0x001E: "x448",
-}  # fmt: skip
-_OF_13 = (0x1302, 0x1301, 0x1303)
-_KEY_SHARE = 51
 _STRONG = (0xC02B, 0xC02C, 0xC02F, 0xC030, 0xCCA8, 0xCCA9)
 
 
@@ -191,35 +191,6 @@ def _greet_slowly(raw: socket.socket) -> dict[str, Any]:
     return {"let_in": True, "why": "waits for more"}
 
 
-def greeting(
-    version: int,
-    ciphers: tuple[int, ...],
-    name: str,
-    groups: tuple[int, ...] = (23, 24),  # secp256r1, secp384r1
-    more: tuple[tuple[int, bytes], ...] = (),
-) -> bytes:
-    """A ClientHello of RFC 5246 that goes up to this version.
-
-    :param more: extensions, with their kinds.
-    """
-    host = name.encode()
-    extensions = b"".join(
-        struct.pack(">HH", kind, len(body)) + body
-        for kind, body in (
-            (0, struct.pack(">HBH", len(host) + 3, 0, len(host)) + host),
-            (10, struct.pack(f">H{len(groups)}H", 2 * len(groups), *groups)),
-            (11, b"\1\0"),
-            (13, struct.pack(">H5H", 10, 0x0403, 0x0804, 0x0401, 0x0203, 0x0201)),
-            *more,
-        )
-    )
-    body = struct.pack(">H", version) + os.urandom(32) + b"\0"
-    body += struct.pack(f">H{len(ciphers)}H", 2 * len(ciphers), *ciphers) + b"\1\0"
-    body += struct.pack(">H", len(extensions)) + extensions
-    message = b"\1" + struct.pack(">I", len(body))[1:] + body
-    return b"\x16\x03\x01" + struct.pack(">H", len(message)) + message
-
-
 def greet(target: dict[str, Any], version: int, ciphers: tuple[int, ...]) -> str | None:
     """The version that the peer agrees to speak; empty when it refuses."""
     answer = b""
@@ -238,37 +209,26 @@ def greet(target: dict[str, Any], version: int, ciphers: tuple[int, ...]) -> str
     return _VERSIONS.get(agreed, hex(agreed))
 
 
-def exchange(target: dict[str, Any]) -> str:
-    """The group by which the peer exchanges keys, when it may choose of all: one that greets with
-    TLS 1.3 and no key is told which to send (RFC 8446, 4.2.8). Empty when it tells none."""
-    only_13, no_key = (43, b"\2\3\4"), (_KEY_SHARE, b"\0\0")
-    hello = greeting(0x0303, _OF_13, target["name"], tuple(_GROUPS), (only_13, no_key))
-    answer = b""
+def _select(target: dict[str, Any], groups: tuple[int, ...]) -> str | None:
     try:
         with _connect(target) as raw:
-            raw.sendall(hello)
-            while len(answer) < 5 + int.from_bytes(answer[3:5], "big"):
-                if not (some := raw.recv(4096)):
-                    break
-                answer += some
-        return _chosen(answer)
-    except (OSError, IndexError, struct.error):
-        return ""  # it judges nothing, and others tell what is wrong
+            return selected_group(raw, target["name"], groups)
+    except OSError as error:
+        return "" if _is_refusal(error) else None
 
 
-def _chosen(answer: bytes) -> str:
-    if answer[0] != _HANDSHAKE[0] or answer[5] != 2:
-        return ""
-    at = 44 + answer[43] + 3  # after the session's id, the cipher suite and the compression
-    (size,) = struct.unpack_from(">H", answer, at)
-    at, end = at + 2, at + 2 + size
-    while at < end:
-        kind, size = struct.unpack_from(">HH", answer, at)
-        if kind == _KEY_SHARE:
-            (group,) = struct.unpack_from(">H", answer, at + 4)
-            return _GROUPS.get(group, hex(group))
-        at += 4 + size
-    return ""
+def exchange(target: dict[str, Any]) -> str:
+    """Return the group that the port selects when it is offered all; empty if it names none."""
+    return _select(target, tuple(ALL_GROUPS)) or ""
+
+
+def classical(target: dict[str, Any]) -> str | None:
+    """Return the group, or the TLS version before 1.3, with which the port accepts a ClientHello
+    without hybrid groups. Empty if it refuses both kinds, None if that is unclear."""
+    if group := _select(target, tuple(CLASSICAL_GROUPS)):
+        return group
+    version = greet(target, 0x0303, (*_STRONG, *_WEAK))
+    return version or (None if None in (group, version) else "")
 
 
 def stranger() -> ssl.SSLContext:
@@ -303,6 +263,8 @@ def ask(target: dict[str, Any], contexts: dict[str, ssl.SSLContext]) -> dict[str
         "weak": old if target["only_13"] and not old else greet(target, 0x0303, _WEAK),
         "group": exchange(target),
     }
+    if found["group"] in HYBRID_GROUPS.values():
+        found["classical"] = classical(target)
     others = [name for name in contexts if name not in ("", target["authority"])]
     if others:
         met = shake(target, contexts[others[0]])
