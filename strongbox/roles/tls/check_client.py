@@ -39,6 +39,7 @@ from strongbox.roles.common.frames import (
 )
 from strongbox.roles.common.peer import PARTIAL_CHAIN, ask_over, in_memory
 from strongbox.roles.common.scram import REFUSED, log_in_as, log_in_by
+from strongbox.roles.tls.check_key_exchange import check_runtime, is_hybrid_only, python_refused
 from strongbox.roles.tls.client_settings import for_java, of_librdkafka, settings_in
 from strongbox.roles.tls.token_claims import (
     check_for_client,
@@ -91,6 +92,8 @@ _SILENT = (
     f"it accepts connections, but does not answer in {_ANSWERED_S} s",
     f"{_OPERATOR}: the broker may hang",
 )
+#: Servers that have refused this Python for its key exchange.
+_REFUSED_HANDSHAKE: set[str] = set()
 
 
 Found = TypeVar("Found")
@@ -342,6 +345,9 @@ def connect(server: str, using: ssl.SSLContext) -> ssl.SSLSocket:
         what = "it closes the connection, as a port without TLS does, or a load balancer without a "
         what += "broker behind it"
         if isinstance(error, ssl.SSLError) and not isinstance(error, _CLOSED):
+            if "ALERT" in str(error.reason) and is_hybrid_only(server):
+                _REFUSED_HANDSHAKE.add(server)
+                raise python_refused() from None
             what = "it does not speak TLS"
         raise Problem(what, f"{_PLACE}, or {_OPERATOR}") from None
 
@@ -598,6 +604,10 @@ def main() -> int:
         f"{_OPERATOR} to check `advertised` of the listener",
     )
     results += [*told.values(), *visit(sorted(others), why, remedy).values()]
+    # This Python's TLS library is not the client's: either may have what the other lacks.
+    reached = [server for server, found in told.items() if found] or list(_REFUSED_HANDSHAKE)
+    if reached and is_hybrid_only(reached[0]):
+        results.append(tell("key exchange", partial(check_runtime, for_java(settings))))
     topic = given.topic or "TOPIC"
     rights = {"consumes": topic, "groups": given.group} if given.group else {"produces": topic}
     for server in [server for server, found in told.items() if found][:1]:

@@ -1,0 +1,70 @@
+"""The part of a bundle's check.py that explains a listener with hybrid key exchange only.
+
+Such a listener answers other clients with an alert that does not name the cause. Python 3.8.
+"""
+
+from __future__ import annotations
+
+import shutil
+import socket
+import ssl
+
+from strongbox.roles.common.client_hello import (
+    ALL_GROUPS,
+    CLASSICAL_GROUPS,
+    HYBRID_GROUPS,
+    selected_group,
+)
+from strongbox.roles.common.host.key_exchange import program_offers_hybrid
+from strongbox.roles.tls.tokens import Problem
+
+_HELLO_S = 5
+_HYBRID_ONLY = "accepts only hybrid key exchange (X25519MLKEM768)"
+_OTHER_LISTENER = "or ask the cluster's operator for a listener that accepts classical key exchange"
+
+
+def is_hybrid_only(server: str) -> bool:
+    """Whether the port at HOST:PORT selects a hybrid group, and refuses all classical ones."""
+    name, _, port = server.rpartition(":")
+    name = name.strip("[]")
+
+    def select(groups: tuple[int, ...]) -> str | None:
+        with socket.create_connection((name, int(port)), _HELLO_S) as connection:
+            try:
+                return selected_group(connection, name, groups)
+            except ConnectionError:
+                return ""
+
+    try:
+        prefers_hybrid = select(tuple(ALL_GROUPS)) in HYBRID_GROUPS.values()
+        return prefers_hybrid and select(tuple(CLASSICAL_GROUPS)) == ""
+    except (OSError, ValueError):
+        return False
+
+
+def python_refused() -> Problem:
+    return Problem(
+        f"it {_HYBRID_ONLY}, which this Python's {ssl.OPENSSL_VERSION} does not offer",
+        "run check.py with a Python that has OpenSSL 3.5 or later. The client's own Java or "
+        f"librdkafka needs that key exchange too: upgrade it if it lacks it, {_OTHER_LISTENER}",
+    )
+
+
+def check_runtime(is_java: bool) -> str:
+    """Say whether the client's own TLS library, which is not Python's, has hybrid key exchange."""
+    if not is_java:
+        return f"the listener {_HYBRID_ONLY}: librdkafka needs OpenSSL 3.5 or later (not tested)"
+    keytool = shutil.which("keytool")
+    offers = program_offers_hybrid(keytool, "-printcert", "-sslserver") if keytool else None
+    if offers is None:
+        return (
+            f"the listener {_HYBRID_ONLY}: the client needs a Java that has it, such as 25.0.5 "
+            "(not tested, as PATH has no working keytool)"
+        )
+    if not offers:
+        raise Problem(
+            f"the listener {_HYBRID_ONLY}, which the Java of {keytool} does not offer",
+            "run the client on a Java that has it, such as 25.0.5, and put that first in PATH for "
+            f"this check, {_OTHER_LISTENER}",
+        )
+    return f"the listener {_HYBRID_ONLY}, which the Java of {keytool} offers"
