@@ -1,0 +1,96 @@
+"""A KRaft cluster on Debian 13 goes from classical to hybrid-only key exchange under load."""
+
+from __future__ import annotations
+
+import json
+from collections.abc import Iterator
+from pathlib import Path
+
+import pytest
+
+from lab import java25
+from tests.examples import takes_long
+from tests.lab.conftest import Cluster, changed, lab_beside, nothing_lost, provisioned, said, serves
+from tests.lab.test_verify import answers, verify
+
+pytestmark = takes_long
+JAVA_21 = "/usr/lib/jvm/java-21-openjdk-amd64/bin/java"
+LISTENERS = ("controller_key_exchange", "kafka_internal_key_exchange", "kafka_client_key_exchange")
+HYBRID = java25.SETTINGS | dict.fromkeys(LISTENERS, "hybrid")
+CLASSICAL = "openssl s_client -groups X25519 -connect localhost:{} </dev/null 2>&1 || :"
+
+
+def data(settings: dict[str, object]) -> list[str]:
+    values = {name: it if isinstance(it, str) else json.dumps(it) for name, it in settings.items()}
+    return [word for name, value in values.items() for word in ("--data", f"{name}={value}")]
+
+
+@pytest.fixture(scope="module")
+def hosts(ready) -> Iterator[Cluster]:
+    size = ("--driver", "nspawn", "--debian", "13", "--controllers", "1", "--brokers", "2")
+    for made in provisioned(lab_beside("q"), ready, *size):
+        java25.offer(made.lab)
+        yield made
+
+
+def test_one_run_for_both_steps_is_refused(hosts: Cluster) -> None:
+    before = hosts.pids()
+    message = said(hosts.pyinfra("-y", *data(HYBRID)))
+    assert "kafka1, kafka2: the running service offers no hybrid key exchange" in message
+    assert "Nothing was changed" in message
+    assert hosts.pids() == before
+
+
+def test_two_runs_lose_no_message(hosts: Cluster, tmp_path: Path) -> None:
+    with hosts.under_load("hybrid", tmp_path / "done", rate=50) as report:
+        hosts.site(*data(java25.SETTINGS))
+        assert "BEGIN CERTIFICATE" in hosts.ssh("kafka1", CLASSICAL.format(9094))
+        hosts.site(*data(HYBRID))
+    nothing_lost(report)
+
+
+def test_librdkafka_and_java_connect_and_a_classical_client_is_refused(hosts: Cluster) -> None:
+    serves(hosts)
+    assert "hybrid" in hosts.kafka("topics", "--list")
+    for host, port in (("kafka1", 9093), ("kafka2", 9094), ("controller1", 9096)):
+        told = hosts.ssh(host, CLASSICAL.format(port))
+        assert "alert" in told and "BEGIN CERTIFICATE" not in told, told
+
+
+def test_check_py_explains_a_refused_java(hosts: Cluster) -> None:
+    bundle = hosts.lab.clients / "demo"
+    for name in ("check.py", "client.properties", "keystore.pem", "truststore.pem"):
+        script = f"umask 077; mkdir -p {bundle}; cat >{bundle / name}"
+        hosts.ssh("controller1", script, stdin=(bundle / name).read_text())
+    for java, verdict in ((JAVA_21, "FAIL"), (java25.JAVA, "ok  ")):
+        script = f"PATH={Path(java).parent}:$PATH python3 {bundle}/check.py || :"
+        told = hosts.ssh("controller1", script)
+        assert f"{verdict}  key exchange: the listener accepts only hybrid" in told, told
+
+
+def test_the_report_says_hybrid_only(hosts: Cluster) -> None:
+    report, _ = verify(hosts, *data(HYBRID))
+    assert answers(report, "finding") == answers(report, "could not tell") == {}
+    held = answers(report, "holds")
+    assert held["wire.cipher", "kafka1"][0].count("hybrid only") == 2
+    assert {host for check, host in held if check == "wire.hybrid"} == {*hosts.hosts}
+
+
+def test_a_second_run_changes_nothing(hosts: Cluster) -> None:
+    assert changed(hosts.site(*data(HYBRID))) == {}
+
+
+def test_the_way_back_takes_two_runs_too(hosts: Cluster, tmp_path: Path) -> None:
+    message = said(hosts.pyinfra("-y", *data(java25.SETTINGS | {"common_java": JAVA_21})))
+    assert "running servers still require it" in message
+    with hosts.under_load("back", tmp_path / "done", rate=50) as report:
+        hosts.site(*data(java25.SETTINGS))
+    nothing_lost(report)
+
+
+def test_a_port_that_answers_a_classical_client_hello_is_a_finding(hosts: Cluster) -> None:
+    report, _ = verify(hosts, *data(HYBRID))
+    found = answers(report, "finding")
+    for host in hosts.hosts:
+        assert "answers a classical ClientHello with x25519" in found["wire.hybrid", host][0]
+    assert "offers hybrid" in answers(report, "holds")["wire.cipher", "controller1"][0]
