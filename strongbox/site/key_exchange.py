@@ -13,6 +13,7 @@ from typing import TYPE_CHECKING, Any
 
 from pyinfra import host, inventory, logger, state
 from pyinfra.api.command import StringCommand
+from pyinfra.api.exceptions import OperationError
 from pyinfra.api.operation import operation
 from pyinfra.context import ctx_host
 
@@ -74,11 +75,11 @@ def installed_clients(peer: Peer, listeners: Listeners, asked: Question[Clients]
     yield StringCommand(":")
 
 
-def problems(here: HostSite) -> list[str]:
-    """Return why the run would lock hosts out. If it would not, warn of what it cannot know."""
+def refuse_lockouts(here: HostSite) -> None:
+    """Raise OperationError if the run would lock hosts out. Warn of clients that it cannot test."""
     peers = _peers(here)
     if found := key_exchange.problems(peers):
-        return found
+        raise OperationError("\n    ".join(found))
     for name, setting in Listeners.of(peers.values()).tightened.items():
         if name != CONTROLLER:
             users = "operators' tools" if name == INTERNAL else "applications"
@@ -86,7 +87,6 @@ def problems(here: HostSite) -> list[str]:
                 f"{setting} = 'hybrid': after this run, {users} without X25519MLKEM768 cannot "
                 "connect to that listener; see `strongbox help key-exchange`"
             )
-    return []
 
 
 def declared_peer(node: Node) -> Peer:

@@ -28,7 +28,7 @@ def refuse_obstacles(cluster: Cluster) -> None:
 def _everywhere(cluster: Cluster) -> list[str]:
     names = sorted(filter(in_run, cluster.nodes))
     found = [line for name in names for line in _of(cluster, name)]
-    found += key_exchange.problems(site(cluster, host.name))
+    found += _refused(partial(key_exchange.refuse_lockouts, site(cluster, host.name)))
     return found + _refused(partial(refuse_while_locked, site(cluster, host.name).all_volumes))
 
 

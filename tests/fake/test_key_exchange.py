@@ -7,15 +7,13 @@ from tests.fake.conftest import ended
 
 DEPLOY = """
 from pyinfra import host, state
-from pyinfra.api.exceptions import OperationError
 from strongbox.roles.common.operations import once
 from strongbox.roles.common.session import begin
 from strongbox.site import key_exchange, site
 
 begin()
 here = site(state.strongbox_cluster, host.name)
-if found := once("problems", lambda: key_exchange.problems(here)):
-    raise OperationError(found[0])
+once("lockouts", lambda: key_exchange.refuse_lockouts(here))
 here.part(key_exchange.HybridKeyExchange).install()
 """
 ALL = Clients(True, True, True)
