@@ -45,6 +45,7 @@ nav:
       - limitations.md
   - Security:
       - encryption.md
+      - key-exchange.md
       - threat-model.md
       - ports.md
       - kafka-plugins.md

@@ -34,6 +34,7 @@ OTHER_NAMES = {
     "index": "overview readme",
     "install": "getting-started installation quickstart",
     "kafka-plugins": "plugins",
+    "key-exchange": "hybrid ml-kem post-quantum pqc",
     "limitations": "limits unsupported",
     "log-redaction": "logging logs redaction",
     "messages": "end-to-end-encryption message-encryption",

@@ -57,6 +57,7 @@ from strongbox.roles.volumes.operations import was_closed
 from strongbox.roles.volumes.part import OpensAtBoot, Volumes
 from strongbox.roles.zookeeper.files import ZookeeperHost
 from strongbox.site import connect, connectors, controller, kafka, parts, zookeeper
+from strongbox.site.key_exchange import HybridKeyExchange
 
 Managed = Sequence[ManagedDirectory | ManagedFile]
 T = TypeVar("T")
@@ -92,7 +93,7 @@ def service_of(node: Node) -> Service:
 PARTS: tuple[type[Part], ...] = (
     Software, Hardening, RunningService, Metadata, RestPort, Volumes, OpensAtBoot, Metrics, Audit,
     Certificates, Messages, Access, Connectors, Patches, Logs, Command, OwnRules,
-    OidcApplications,
+    OidcApplications, HybridKeyExchange,
 )  # fmt: skip
 
 

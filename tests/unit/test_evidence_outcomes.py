@@ -82,7 +82,7 @@ def hosts_with_every_check(folder):
     listeners = {"USERS": {"port": 9095, "auth": "scram"}, "STAFF": oidc}
     return [
         hosts(folder, volumes_layout={"main": DISK, "data": EBS}, kafka_listeners=listeners),
-        hosts(folder, ("controllers", "brokers", "connect")),
+        hosts(folder, ("controllers", "brokers", "connect"), controller_key_exchange="hybrid"),
         hosts(folder, **external),
     ]
 
