@@ -1,6 +1,7 @@
 """Rotate the machine keys or recovery keys of the LUKS volumes.
 
-volumes_rotate selects `machine` (the default), `recovery` or `all`. Handles one host at a time and
+volumes_rotate selects `machine` (the default), `recovery`, `all`, or `due` for keys near the end
+of their cryptoperiod (evidence_cryptoperiod_days) or of unknown age. Handles one host at a time and
 restarts nothing. The volume key, which encrypts the data, stays the same:
 deploys/reencrypt_volumes.py replaces that. See `strongbox help volume-keys`.
 

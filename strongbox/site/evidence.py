@@ -174,6 +174,8 @@ def _declared(
         switched_off=_switched_off(cluster, node, here),
         external_roots=_external_roots(cluster, node),
         short_of=_short_of(node),
+        assets=lambda: here.assets,
+        cryptoperiods=here.cryptoperiods,
     )
 
 

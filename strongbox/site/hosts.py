@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Iterator, Mapping, Sequence
+from dataclasses import replace
 from functools import cached_property, lru_cache, partial
 from pathlib import Path
 from typing import Any, Protocol, TypeVar
@@ -10,9 +11,12 @@ from typing import Any, Protocol, TypeVar
 from strongbox.declared.cluster import Cluster, Node
 from strongbox.roles.access.oidc_check import OidcApplications
 from strongbox.roles.access.part import Access
+from strongbox.roles.audit.assets import SiemAssets
 from strongbox.roles.audit.part import Audit
 from strongbox.roles.common.archive import Archive
+from strongbox.roles.common.assets import Listing, collect
 from strongbox.roles.common.claims import RoleClaim
+from strongbox.roles.common.cryptoperiods import Cryptoperiods
 from strongbox.roles.common.deploy import HostBase
 from strongbox.roles.common.java_host import UnitGuard
 from strongbox.roles.common.kafka_node import Ensemble
@@ -36,8 +40,10 @@ from strongbox.roles.controller.files import ControllerHost
 from strongbox.roles.controller.part import Metadata
 from strongbox.roles.ebs.host import EbsHost, Mount
 from strongbox.roles.evidence import kept
+from strongbox.roles.evidence.part import KeyAges, Ssh
 from strongbox.roles.hardening.files import HardenedHost
 from strongbox.roles.hardening.part import Hardening
+from strongbox.roles.kafka.assets import LoginAssets
 from strongbox.roles.kafka.commands import question
 from strongbox.roles.kafka.layout import BrokerHost
 from strongbox.roles.kafka.part import Command
@@ -46,6 +52,7 @@ from strongbox.roles.metrics.part import Metrics
 from strongbox.roles.patches.part import Patches
 from strongbox.roles.redaction.files import Redactor
 from strongbox.roles.redaction.part import Logs
+from strongbox.roles.tls.assets import CertificateAssets
 from strongbox.roles.tls.certificates import HostCertificates, Store
 from strongbox.roles.tls.facts import differs_from_disk
 from strongbox.roles.tls.part import Certificates
@@ -93,7 +100,7 @@ def service_of(node: Node) -> Service:
 PARTS: tuple[type[Part], ...] = (
     Software, Hardening, RunningService, Metadata, RestPort, Volumes, OpensAtBoot, Metrics, Audit,
     Certificates, Messages, Access, Connectors, Patches, Logs, Command, OwnRules,
-    OidcApplications, HybridKeyExchange,
+    OidcApplications, HybridKeyExchange, CertificateAssets, LoginAssets, SiemAssets, Ssh, KeyAges,
 )  # fmt: skip
 
 
@@ -267,6 +274,26 @@ class HostSite:
         """What its roles answer for in a verification."""
         return [*self._all("claims")]
 
+    @cached_property
+    def assets(self) -> Listing:
+        """Its roles' entries in the cryptographic inventory."""
+        return sum((collect(partial(getattr, part, "assets")) for part in self.parts), Listing())
+
+    @property
+    def lists_cluster_assets(self) -> bool:
+        """Whether this is the one host whose roles also list what belongs to no host."""
+        return self.name == next(iter(self.cluster.brokers or self.cluster.nodes))
+
+    @property
+    def cryptoperiods(self) -> Cryptoperiods:
+        return self.cluster.shared.evidence.cryptoperiods
+
+    @property
+    def file_protection(self) -> str:
+        """What protects the key files of its service, for the inventory."""
+        volume = "" if self.node.volumes.unencrypted else " and the encrypted volume"
+        return f"file permissions{volume}"
+
     def said_before(self, claim: str) -> Sequence[str]:
         """What the latest report that could tell says of a claim on this host."""
         folder = Path(self.cluster.evidence_dir) / self.cluster.name
@@ -337,7 +364,9 @@ class _Site:
 
     @cached_property
     def volumes(self) -> dict[str, VolumesHost]:
-        return self.each(parts.volumes)
+        periods = self.cluster.shared.evidence.cryptoperiods
+        hosts = self.each(parts.volumes).items()
+        return {name: replace(host, cryptoperiods=periods) for name, host in hosts}
 
     @cached_property
     def hosts(self) -> dict[str, HostSite]:

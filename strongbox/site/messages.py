@@ -7,6 +7,7 @@ from collections.abc import Callable, Mapping
 from pathlib import Path
 
 from strongbox.declared.cluster import Cluster
+from strongbox.roles.common import cryptoperiods
 from strongbox.roles.common.text import decode
 from strongbox.roles.messages import files, signing_keys
 from strongbox.roles.messages.files import KEY_FILE
@@ -71,6 +72,9 @@ class ApplicationMessages:
             key = former / SIGNING_KEY
             found[SIGNING_KEY] = key.read_bytes() if key.exists() else signing_keys.new()
             record_signing_key(issuer, self.name, found[SIGNING_KEY])
+            if not key.exists():
+                today = cryptoperiods.today()
+                signing_keys.record_date(self._record, self.name, found[SIGNING_KEY], today)
         return found | {MESSAGES: self.properties(place)}
 
     def properties(self, place: str) -> bytes:

@@ -9,6 +9,7 @@ from __future__ import annotations
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from typing import TYPE_CHECKING, Any, ClassVar
 
+from strongbox.roles.common.assets import Asset
 from strongbox.roles.common.claims import Check, RoleClaim
 from strongbox.roles.common.listener import Listener
 from strongbox.roles.common.plan import ManagedDirectory, ManagedFile
@@ -89,4 +90,9 @@ class Part:
     @property
     def claims(self) -> Iterable[RoleClaim]:
         """What a verification asks beside all that."""
+        return ()
+
+    @property
+    def assets(self) -> Iterable[Asset]:
+        """Its keys, certificates and protocols, for the inventory of a verification."""
         return ()

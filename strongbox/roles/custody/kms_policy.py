@@ -42,7 +42,7 @@ CONTROLLER = (
     "kms:Encrypt",
 )
 HOST = ("kms:Decrypt",)
-_LOOK = ("kms:DescribeKey",)
+_LOOK = ("kms:DescribeKey", "kms:ListKeyRotations")
 _DENIED = {"Effect": "Deny"}
 _ALL_USE = ("kms:Decrypt", "kms:Encrypt", "kms:GenerateDataKey*", "kms:ReEncrypt*")
 _ROLE = re.compile(r"arn:aws[a-z-]*:iam::[0-9]{12}:role/[A-Za-z0-9+=,.@_/-]+")

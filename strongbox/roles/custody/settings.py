@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Sequence
-from typing import Self
+from typing import TYPE_CHECKING, Self
 
 from pydantic import model_validator
 
@@ -13,6 +13,9 @@ from strongbox.roles.custody.custodian import AtBoot, Custodian, Succession
 from strongbox.roles.custody.kmip.settings import Kmip
 from strongbox.roles.custody.protocol import Custody
 from strongbox.roles.custody.vault.settings import Vault
+
+if TYPE_CHECKING:
+    from strongbox.roles.custody.vault.client import VaultClient
 
 
 class CustodySettings(Vault, Kmip, AwsKms, Age):
@@ -42,6 +45,18 @@ class CustodySettings(Vault, Kmip, AwsKms, Age):
         needs = CUSTODIANS[self.kind].NEEDS.items()
         missing = (f"{self.key(name)}: {why}" for name, why in needs if not getattr(self, name))
         return next(missing, "")
+
+    @property
+    def vault_key_path(self) -> str:
+        """``custody_vault_key`` with its namespace."""
+        return self._path(self.vault_key)
+
+    def vault_client(self) -> VaultClient:
+        """Return a client that logs in as the operator when it is first used."""
+        from strongbox.roles.custody.vault.client import VaultClient
+
+        ca = self.certificates("vault_ca_file")
+        return VaultClient(self.vault_address.rstrip("/"), self._login, ca)
 
     def permissions(self, cluster: str, hosts: Sequence[str]) -> str:
         return CUSTODIANS[self.kind].permissions(self, cluster, hosts)

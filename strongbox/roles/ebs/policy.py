@@ -28,7 +28,13 @@ USE = (
     "kms:ReEncryptFrom",
     "kms:ReEncryptTo",
 )
-_LOOK = ("kms:DescribeKey", "kms:GetKeyPolicy", "kms:GetKeyRotationStatus", "kms:ListResourceTags")
+_LOOK = (
+    "kms:DescribeKey",
+    "kms:GetKeyPolicy",
+    "kms:GetKeyRotationStatus",
+    "kms:ListKeyRotations",
+    "kms:ListResourceTags",
+)
 
 
 def key_policy(

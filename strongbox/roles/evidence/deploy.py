@@ -7,6 +7,7 @@ import json
 import sys
 from collections.abc import Mapping, Sequence
 from contextlib import suppress
+from pathlib import Path
 from typing import Any
 
 from paramiko import SSHException
@@ -14,11 +15,14 @@ from pyinfra import host, inventory, logger, state
 from pyinfra.api.exceptions import OperationError, PyinfraError
 from rich.console import Console
 
+from strongbox.roles.common.assets import Listing
 from strongbox.roles.common.operations import in_run, observed, once, write_command
 from strongbox.roles.common.plan import ManagedFile
 from strongbox.roles.common.session import options
-from strongbox.roles.evidence import judge, proof
+from strongbox.roles.evidence import judge, port_assets, proof
 from strongbox.roles.evidence.facts import Probe, ports, question, understood
+from strongbox.roles.evidence.kept import first_listed
+from strongbox.roles.evidence.key_age import due_metrics
 from strongbox.roles.evidence.model import (
     Answer,
     CouldNotLook,
@@ -72,7 +76,8 @@ def _conclude(
     looked = {name: _looked(name, hosts, unreachable) for name in sorted(hosts)}
     now = datetime.datetime.now(datetime.UTC)
     answers = [*judge.judge(hosts, looked, now), *proven]
-    report = Report.of(cluster, hosts, looked, answers, now, left_out)
+    listed = first_listed(Path(folder) / cluster)
+    report = Report.of(cluster, hosts, looked, answers, now, left_out, listed)
     try:
         kept = write(report, folder)
     finally:
@@ -89,10 +94,13 @@ def _conclude(
     run.strongbox_verdict = report.verdict
     for name, item in hosts.items():
         if item.metrics and name not in unreachable and not options().dry:
-            _tell(item, [answer for answer in answers if answer.host == name], now)
+            own = [answer for answer in answers if answer.host == name]
+            _tell(item, own, looked[name].assets, now)
 
 
-def _tell(declared: Expected, answers: Sequence[Answer], now: datetime.datetime) -> None:
+def _tell(
+    declared: Expected, answers: Sequence[Answer], keys: Listing, now: datetime.datetime
+) -> None:
     """Leaves on a host what Prometheus is to know: all that a verification writes there."""
     found = {
         "timestamp_seconds": int(now.timestamp()),
@@ -102,6 +110,7 @@ def _tell(declared: Expected, answers: Sequence[Answer], now: datetime.datetime)
         "switched_off": len({item.check for item in answers if item.outcome is Outcome.OFF}),
     }
     text = "".join(f"strongbox_verification_{name} {value}\n" for name, value in found.items())
+    text += due_metrics(keys.assets, declared.cryptoperiods)
     path = f"{declared.metrics}/verified.prom"
     command = write_command(ManagedFile(path, text.encode(), declared.user, declared.user, "640"))
     with suppress(OSError, SSHException):  # a host that is lost by now, whose alert comes anyway
@@ -130,13 +139,22 @@ def _look(name: str, hosts: Hosts) -> Looked:
         for item in declared.questions
         for answer in judge.answered(item.check, name, item.judged)
     ]
+    assets = declared.assets() + _port_assets(declared)
     try:
         seen = dict(understood("look", said))
         seen["paths"] = _paths(name, [item.path for item in declared.managed])
         wire = understood("ask", _probe(name, "ask", ports(declared, targets)), len(targets))
-        return Looked(seen, wire, answers)
+        return Looked(seen, wire, answers, assets=assets)
     except CouldNotLook as error:
-        return Looked(answers=answers, problem=str(error))
+        return Looked(answers=answers, problem=str(error), assets=assets)
+
+
+def _port_assets(declared: Expected) -> Listing:
+    try:
+        said = _probe(declared.name, "suites", port_assets.question(declared))
+    except CouldNotLook as error:
+        said = {"error": str(error)}
+    return port_assets.port_assets(declared, said)
 
 
 def _paths(name: str, paths: Sequence[str]) -> Mapping[str, Any]:

@@ -146,3 +146,14 @@ def latest(place: Path, host: str, claim: str) -> Sequence[str]:
                     if answer.host == host and answer.outcome in (Outcome.HOLDS, Outcome.FINDING):
                         return answer.evidence
     return ()
+
+
+def first_listed(place: Path) -> dict[str, datetime.date]:
+    """Return since when reports list each undated key. Every report carries this forward."""
+    for folder in sorted(place.glob("[!.]*/"), reverse=True):
+        with suppress(OSError, ValueError, KeyError, TypeError, AttributeError):
+            data = (folder / "report.json").read_bytes()
+            if b'"first_listed"' in data and _read(folder):
+                days = json.loads(data)["inventory"]["first_listed"]
+                return {key: datetime.date.fromisoformat(day) for key, day in days.items()}
+    return {}

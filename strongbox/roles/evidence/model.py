@@ -3,18 +3,20 @@
 from __future__ import annotations
 
 import re
-from collections.abc import Iterable, Mapping, Sequence
+from collections.abc import Callable, Iterable, Mapping, Sequence
 from dataclasses import dataclass, field
 from enum import StrEnum
 from typing import Any
 
 from cryptography import x509
 
+from strongbox.roles.common.assets import Listing
 from strongbox.roles.common.claims import Check as Check
 from strongbox.roles.common.claims import CouldNotLook as CouldNotLook
 from strongbox.roles.common.claims import Judgement as Judgement
 from strongbox.roles.common.claims import Observed as Observed
 from strongbox.roles.common.claims import RoleClaim as RoleClaim
+from strongbox.roles.common.cryptoperiods import Cryptoperiods
 from strongbox.roles.common.listener import Listener
 from strongbox.roles.common.plan import ManagedDirectory, ManagedFile
 
@@ -100,6 +102,7 @@ class Expected:
     :param short_of: by the code of a requirement, the settings that ask for less than it does.
     :param external_roots: in PEM, by the authority whose certificates an external CA signs instead;
         empty when they cannot be read.
+    :param assets: asks its roles for their entries in the inventory.
     """
 
     name: str
@@ -130,6 +133,8 @@ class Expected:
     switched_off: Mapping[Check, Sequence[str]] = field(default_factory=dict)
     external_roots: Mapping[str, str] = field(default_factory=dict)
     short_of: Mapping[str, Sequence[str]] = field(default_factory=dict)
+    assets: Callable[[], Listing] = Listing
+    cryptoperiods: Cryptoperiods = field(default_factory=Cryptoperiods)
 
 
 def setting_of(choice: str) -> str:
@@ -147,9 +152,11 @@ class Looked:
     :param wire: of `roles/evidence/probes/ask.py`, in the order of the ports that were asked.
     :param answers: of other roles' questions.
     :param problem: why there is nothing.
+    :param assets: its entries in the inventory.
     """
 
     host: Mapping[str, Any] | None = None
     wire: Mapping[str, Any] | None = None
     answers: Sequence[Answer] = ()
     problem: str = ""
+    assets: Listing = field(default_factory=Listing)

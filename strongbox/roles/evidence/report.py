@@ -18,10 +18,14 @@ from rich.text import Text
 
 from strongbox import version
 from strongbox.roles.common import files
+from strongbox.roles.common.assets import Listing
 from strongbox.roles.common.claims import counted
 from strongbox.roles.common.plan import PathState
+from strongbox.roles.evidence import cbom
+from strongbox.roles.evidence.inventory import Inventory
 from strongbox.roles.evidence.judge import CLEAN, COULD_NOT_TELL, verdict
 from strongbox.roles.evidence.kept import SUMS
+from strongbox.roles.evidence.key_age import FirstListed
 from strongbox.roles.evidence.model import (
     Answer,
     Check,
@@ -130,6 +134,7 @@ class Report:
     uninspected: Sequence[str] = ()
     short_of: Mapping[str, Sequence[str]] = field(default_factory=dict)
     strongbox: str = field(default_factory=version.running)
+    inventory: Inventory = field(default_factory=Inventory)
 
     @staticmethod
     def of(
@@ -139,6 +144,7 @@ class Report:
         answers: Iterable[Answer],
         time: datetime.datetime,
         left_out: Sequence[str] = (),
+        first_listed: FirstListed | None = None,
     ) -> Report:
         """With everything that hosts said made visible."""
         versions: dict[str, dict[str, list[str]]] = {}
@@ -165,10 +171,18 @@ class Report:
             for it in answers
         )
         first = next(iter(declared.values()))
+        listings = {name: Listing(gaps=("the host was left out",)) for name in left_out}
+        for name in declared:
+            problem = looked[name].problem
+            listings[name] = looked[name].assets + Listing(gaps=(problem,) if problem else ())
+        inventory = Inventory.of(
+            listings, first.cryptoperiods, first_listed or {}, time.date(), visible
+        )
         return Report(
             cluster, time, tuple(sorted(declared)), told, versions, weaker,
             dict(sorted(manifest.items())), left_out, first.accepted, first.texts,
             [name for name in sorted(declared) if looked[name].host is None], short_of,
+            inventory=inventory,
         )  # fmt: skip
 
     @property
@@ -330,6 +344,7 @@ class Report:
                     for text, items in self.requirements.items()
                     for item, outcome in zip(items, self.outcomes(items), strict=True)
                 ],
+                "inventory": self.inventory.as_data(),
                 "files": [
                     {"path": path, "sha256": digest, "hosts": hosts}
                     for (path, digest), hosts in self.manifest.items()
@@ -436,9 +451,11 @@ def write(report: Report, folder: str) -> Path:
     data = report.as_json().encode()
     digest = hashlib.sha256(data).hexdigest()
     html = report.as_html(digest).encode()
-    files.write(new / "report.json", data)
-    files.write(new / "report.html", html)
-    sums = f"{digest}  report.json\n{hashlib.sha256(html).hexdigest()}  report.html\n"
+    bom = cbom.as_cbom(report.inventory, report.cluster, report.time, report.strongbox).encode()
+    sums = ""
+    for name, content in {"report.json": data, "report.html": html, cbom.FILE: bom}.items():
+        files.write(new / name, content)
+        sums += f"{hashlib.sha256(content).hexdigest()}  {name}\n"
     files.write(new / SUMS, sums.encode())
     if place.exists():  # another one ended in the same second
         shutil.rmtree(place)

@@ -81,6 +81,11 @@ REQUIREMENTS: dict[str, Requirement] = {
         PCI, "Stored keys are wrapped by keys at least as strong",
         "how the key service protects its own key",
     ),
+    "PCI 3.7.4": Requirement(
+        PCI, "Keys are changed at the end of their cryptoperiod",
+        "whether the declared cryptoperiods are appropriate, and keys that strongbox does not "
+        "manage, such as SSH keys and passwords",
+    ),
     "PCI 4.2.1": Requirement(
         PCI, "Strong cryptography with trusted, valid certificates on open networks",
         "connections that do not end at this cluster",

@@ -8,6 +8,8 @@ from typing import Annotated, ClassVar
 
 from pydantic import AfterValidator, BeforeValidator, Field
 
+from strongbox.roles.common.assets import KeyKind
+from strongbox.roles.common.cryptoperiods import Cryptoperiods
 from strongbox.roles.common.settings import WEAKER, Names, RoleSettings, Settings
 from strongbox.roles.evidence.requirements import TEXTS
 
@@ -34,6 +36,21 @@ def _day(value: object) -> str:
         return datetime.date.fromisoformat(str(value)).isoformat()
     except ValueError:
         raise ValueError(f"{str(value)[:40]!r} is not a date: write it as 2027-03-31") from None
+
+
+def _cryptoperiods(days: dict[str, int]) -> dict[str, int]:
+    for kind, limit in days.items():
+        if kind not in [*KeyKind]:
+            raise ValueError(f"{kind[:40]!r} is not a kind of key: use {', '.join(KeyKind)}")
+        if not 1 <= limit <= 36_500:
+            raise ValueError(f"{kind} must be 1 to 36500 days: leave it out for no maximum age")
+    return days
+
+
+def _key_date(value: object) -> str:
+    if not "1970" <= (day := _day(value)) < "3000":
+        raise ValueError(f"{day} cannot be the date of a key: correct the year")
+    return day
 
 
 class Accepted(Settings):
@@ -71,6 +88,17 @@ class EvidenceSettings(RoleSettings):
         description="Accepted exceptions: for each weaker setting, by its name, a reason and an "
         "optional expiry date.",
     )
+    cryptoperiod_days: Annotated[dict[str, int], AfterValidator(_cryptoperiods)] = Field(
+        default_factory=dict,
+        description=f"Key rotation policy: the maximum age in days for each kind of key "
+        f"({', '.join(KeyKind)}). deploys/verify.py reports an older key. See `strongbox help "
+        "key-inventory`.",
+    )
+    key_dates: dict[str, Annotated[str, BeforeValidator(_key_date)]] = Field(
+        default_factory=dict,
+        description="Creation dates, such as 2027-03-31, of keys that have no recorded one: by age "
+        "recipient, or by the key ID that deploys/verify.py prints. Reports mark them as declared.",
+    )
     open_ports: Annotated[tuple[str, ...], AfterValidator(_ports)] = Field(
         default=(),
         strict=False,
@@ -88,3 +116,8 @@ class EvidenceSettings(RoleSettings):
         description="Confirms the cluster whose brokers deploys/prove.py may crash. `strongbox "
         "prove` sets it for one run; never set it in group_data.",
     )
+
+    @property
+    def cryptoperiods(self) -> Cryptoperiods:
+        dates = {key: datetime.date.fromisoformat(day) for key, day in self.key_dates.items()}
+        return Cryptoperiods(self.cryptoperiod_days, dates)

@@ -2,12 +2,15 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable
+from collections.abc import Iterable, Iterator
 from dataclasses import replace
 
+from strongbox.roles.common.assets import Asset, KeyKind
 from strongbox.roles.common.claims import Check, Judgement, RoleClaim, switched_off
 from strongbox.roles.common.part import Part
+from strongbox.roles.messages.assets import message_keys, writer_keys
 from strongbox.roles.messages.evidence import evaluate, sample
+from strongbox.roles.tls import identities
 
 MESSAGES = Check(
     "messages.encrypted",
@@ -29,6 +32,17 @@ class Messages(Part):
         if not self.here.cluster.messages.topics:
             return (switched_off(_UNUSED, "messages_topics is not set"),)
         return (RoleClaim(MESSAGES, self._check),)
+
+    @property
+    def assets(self) -> Iterator[Asset]:
+        cluster = self.here.cluster
+        if not (self.here.lists_cluster_assets and cluster.messages.topics):
+            return
+        ask = KeyKind.MESSAGE in self.here.cryptoperiods.days
+        yield from message_keys(cluster.messages, self.here.node.custody, ask)
+        folder = cluster.authority_folder
+        commands = {item.principal: item.command for item in identities.load(folder)}
+        yield from writer_keys(cluster.messages, folder / identities.FOLDER, commands)
 
     def _check(self) -> Judgement:
         cluster = self.here.cluster

@@ -7,6 +7,8 @@ authenticates them: callers sign a key there before `record`, and check what `ac
 
 from __future__ import annotations
 
+import datetime
+import json
 from collections.abc import Sequence
 from pathlib import Path
 
@@ -20,6 +22,7 @@ from cryptography.hazmat.primitives.serialization import (
 )
 
 from strongbox.roles.common import files
+from strongbox.roles.common.assets import short_id
 from strongbox.roles.common.text import decode
 from strongbox.roles.tls.writer_keys import SigningKeyError, as_text, load, path_of
 
@@ -39,6 +42,31 @@ def record(folder: Path, writer: str, private: bytes) -> None:
         spki = PublicFormat.SubjectPublicKeyInfo
         data = (item.public_bytes(Encoding.PEM, spki) for item in (*missing, *known))
         files.write(path_of(folder, writer), b"".join(data), 0o644)
+
+
+def key_id(public: str) -> str:
+    """Return the inventory's id of a key that `accepted` returns."""
+    return short_id("signing", public)
+
+
+def dates(folder: Path, writer: str) -> dict[str, datetime.date]:
+    """Return when each of a writer's keys was created, by `key_id`, as far as it was recorded."""
+    try:
+        found = json.loads(_dates_path(folder, writer).read_bytes())
+        return {key: datetime.date.fromisoformat(day) for key, day in found.items()}
+    except (OSError, ValueError, TypeError, AttributeError):
+        return {}  # the keys are then of unknown age
+
+
+def record_date(folder: Path, writer: str, private: bytes, day: datetime.date) -> None:
+    """Record the date of a key that `new` has just returned."""
+    known = {**dates(folder, writer), key_id(public_key(writer, private)): day}
+    text = json.dumps(known, indent=1, default=str)
+    files.write(_dates_path(folder, writer), f"{text}\n".encode(), 0o644)
+
+
+def _dates_path(folder: Path, writer: str) -> Path:
+    return path_of(folder, writer).with_suffix(".json")
 
 
 def is_recorded(folder: Path, writer: str, private: bytes) -> bool:

@@ -51,12 +51,17 @@ def ebs_volumes(host: VolumesHost) -> list[str]:
     return [item.ebs_volume for item in host.settings.layout.values() if item.encryption == "ebs"]
 
 
-def check_ebs_keys(name: str, host: VolumesHost, kms_key: str) -> Judgement:
-    """Compare the KMS keys that deploys/ebs.py recorded on the host with ``ebs_kms_key``."""
+def recorded_ebs_keys(name: str, host: VolumesHost) -> dict[str, str]:
+    """Return the KMS key that deploys/ebs.py recorded for each volume; empty if it has none."""
     asked = question(lines, str(VERIFIED), blank=list[str]())
     record = known(recall(asked, name), f"{VERIFIED} on {name}")
     recorded = dict(line.partition(" ")[::2] for line in record)
-    keys = {volume: recorded.get(volume, "") for volume in ebs_volumes(host)}
+    return {volume: recorded.get(volume, "") for volume in ebs_volumes(host)}
+
+
+def check_ebs_keys(name: str, host: VolumesHost, kms_key: str) -> Judgement:
+    """Compare the KMS keys that deploys/ebs.py recorded on the host with ``ebs_kms_key``."""
+    keys = recorded_ebs_keys(name, host)
     wrong = [
         f"{volume} is encrypted with {key}, not with ebs_kms_key: run deploys/ebs_reencrypt.py"
         if key

@@ -8,6 +8,7 @@ from __future__ import annotations
 from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass, field
 
+from strongbox.roles.common.cryptoperiods import Cryptoperiods
 from strongbox.roles.common.plan import ManagedDirectory, ManagedFile
 from strongbox.roles.common.systems import Need
 from strongbox.roles.custody.protocol import Custody, KeyContext
@@ -68,6 +69,7 @@ class VolumesHost:
     ours: Mapping[str, str]
     unit: str
     records_dir: str
+    cryptoperiods: Cryptoperiods = field(default_factory=Cryptoperiods)
 
     @property
     def records(self) -> Records:

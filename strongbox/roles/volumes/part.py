@@ -7,13 +7,18 @@ from dataclasses import replace
 from functools import cached_property, partial
 from typing import Any
 
-from strongbox.roles.common.claims import Check, RoleClaim, switched_off
+from strongbox.roles.common.assets import Asset, KeyKind
+from strongbox.roles.common.claims import Check, CouldNotLook, RoleClaim, switched_off
 from strongbox.roles.common.part import Part
 from strongbox.roles.common.plan import ManagedDirectory, ManagedFile
 from strongbox.roles.common.readings import Question
-from strongbox.roles.volumes import evidence, files
+from strongbox.roles.custody.assets import wrapping_keys
+from strongbox.roles.custody.aws_kms import ARN
+from strongbox.roles.custody.service_keys import Use, shared_kms_key
+from strongbox.roles.volumes import assets, evidence, files
 from strongbox.roles.volumes.boot import files as boot
 from strongbox.roles.volumes.boot.files import KeyService
+from strongbox.roles.volumes.keys.operations import observe
 from strongbox.roles.volumes.keys.rehearse import last_tried, untried
 from strongbox.roles.volumes.operations import deviations, question
 
@@ -79,6 +84,22 @@ class Volumes(Part):
         else:
             yield switched_off(TRIED, "custody_try_days is not set")
 
+    @property
+    def assets(self) -> Iterator[Asset]:
+        name, host, periods = self.here.name, self.here.volumes, self.here.cryptoperiods.days
+        if host.volumes:
+            yield from wrapping_keys(self.here.node.custody, KeyKind.WRAPPING in periods)
+        for volume, header in observe(name, host).items():
+            yield from assets.luks_keys(volume, header)
+            yield assets.backup_key(volume)
+        if not evidence.ebs_volumes(host):
+            return
+        use = Use("EBS key", "wraps EBS's data keys", KeyKind.EBS, KeyKind.EBS in periods)
+        for ebs_volume, arn in evidence.recorded_ebs_keys(name, host).items():
+            if not ARN.fullmatch(arn):
+                raise CouldNotLook(f"no KMS key is recorded for {ebs_volume}: run deploys/ebs.py")
+            yield shared_kms_key(use, arn)
+
 
 class OpensAtBoot(Part):
     @cached_property
@@ -116,3 +137,9 @@ class OpensAtBoot(Part):
     @property
     def looked_at(self) -> Iterable[str]:
         return boot.STATE_PATHS
+
+    @property
+    def assets(self) -> Iterable[Asset]:
+        if self.host is None or not self.host.custody.by_identity:
+            return ()
+        return (assets.boot_credential(self.host),)

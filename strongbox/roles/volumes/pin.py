@@ -10,6 +10,7 @@ Runs on hosts too, with Python 3.9's standard library.
 
 from __future__ import annotations
 
+import datetime
 import hashlib
 import hmac
 import json
@@ -52,6 +53,11 @@ class Pinned:
     digest: str = ""
     fingerprint: str = ""
 
+    @property
+    def identity(self) -> str:
+        """Tells the key from all others. A recovery key's file changes when it is rewrapped."""
+        return self.digest if self.purpose == Purpose.VOLUME else self.fingerprint
+
 
 @dataclass(frozen=True)
 class Pin:
@@ -63,6 +69,8 @@ class Pin:
     :param epochs: by purpose, the newest epoch that had a keyslot. No older key may be current.
     :param adopted: digest of the header with its key material when it was adopted.
     :param reencrypted: a re-encryption has removed the recovery key's keyslot, which is not back.
+    :param created: the day (UTC) on which each key was generated, by `Pinned.identity` or by the
+        digest of a volume key. An adopted key has none.
     """
 
     volume_key: str = ""
@@ -72,6 +80,7 @@ class Pin:
     entries: tuple[Pinned, ...] = ()
     adopted: str = ""
     reencrypted: bool = False
+    created: Mapping[str, str] = field(default_factory=dict)
 
     def to_json(self) -> str:
         return json.dumps({"format": _PIN_FORMAT, **asdict(self)}, sort_keys=True)
@@ -105,6 +114,16 @@ class Pin:
         """Each entry replaces that of the same purpose and epoch."""
         merged = {(item.purpose, item.epoch): item for item in (*self.entries, *entries)}
         return replace(self, entries=tuple(sorted(merged.values())))
+
+    def dating(self, *identities: str) -> Pin:
+        """Records that these keys were generated today."""
+        today = datetime.datetime.now(datetime.timezone.utc).date().isoformat()  # noqa: UP017
+        return replace(self, created={**self.created, **dict.fromkeys(identities, today)})
+
+    def with_dates_of(self, other: Pin) -> Pin:
+        """Takes the dates of those keys that this pin has too."""
+        own = {self.volume_key, self.next_volume_key, *(item.identity for item in self.entries)}
+        return replace(self, created={key: day for key, day in other.created.items() if key in own})
 
     def without(self, entries: Iterable[Pinned]) -> Pin:
         return replace(self, entries=tuple(sorted(set(self.entries) - set(entries))))
@@ -167,13 +186,14 @@ def check_header(metadata: Mapping[str, Any], pin: Pin) -> Pin:
         if item.epoch < epochs.get(item.purpose, 0) and not found.entry(item.purpose, item.epoch)
     ]
     has_moved = pin.reencrypted or found.volume_key != pin.volume_key
-    return replace(
+    advanced = replace(
         found,
         epochs=epochs,
         entries=pin.entries,
         adopted=pin.adopted,
         reencrypted=found.reencrypted and has_moved,
-    ).without(retired)
+    )
+    return advanced.without(retired).with_dates_of(pin)
 
 
 def check_not_replaced(found: Pin, known: Pin) -> None:

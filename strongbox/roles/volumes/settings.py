@@ -195,11 +195,13 @@ class VolumesSettings(RoleSettings):
     )
 
     rotate: Annotated[
-        Literal["volume", "recovery", "all"], RenamedValue("volume", to="machine", keep_former=True)
+        Literal["volume", "recovery", "all", "due"],
+        RenamedValue("volume", to="machine", keep_former=True),
     ] = Field(
         default="volume",
         description="Which LUKS keyslot keys deploys/rotate_volume_keys.py replaces: the machine "
-        "keys, the recovery keys or both. For one run: --data volumes_rotate=all.",
+        "keys, the recovery keys, both, or those that are due by evidence_cryptoperiod_days. For "
+        "one run: --data volumes_rotate=all.",
     )
     keyslot_confirm: str = Field(
         default="",

@@ -165,6 +165,17 @@ class KmipCustody(Custody):
         key_id, iv, inner = self._id(self._key, context), bytes(_IV), bytes(_INNER)
         self._crypt(Operation.DECRYPT, key_id, iv, inner, context)
 
+    def key_date(self) -> datetime.date:
+        """Return the day (UTC) on which the wrapping key was created.
+
+        :raises CustodyError:
+        """
+        context = KeyContext("any cluster", "any host", "any", "volume")  # only for messages
+        key_id = self._id(self._key, context)
+        with self._asking("Get Attributes", key_id, context):
+            seconds = self._client.created(key_id)
+        return datetime.datetime.fromtimestamp(seconds, datetime.timezone.utc).date()
+
     def _crypt(
         self, operation: Operation, key_id: str, iv: bytes, inner: bytes, context: KeyContext
     ) -> bytes:

@@ -74,6 +74,7 @@ class Tag(IntEnum):
     CRYPTOGRAPHIC_LENGTH = 0x42002A
     CRYPTOGRAPHIC_PARAMETERS = 0x42002B
     CRYPTOGRAPHIC_USAGE_MASK = 0x42002C
+    INITIAL_DATE = 0x420039
     IV_COUNTER_NONCE = 0x42003D
     NAME = 0x420053
     NAME_TYPE = 0x420054
@@ -95,6 +96,7 @@ class Tag(IntEnum):
     STATE = 0x42008D
     UNIQUE_BATCH_ITEM_ID = 0x420093
     UNIQUE_IDENTIFIER = 0x420094
+    ORIGINAL_CREATION_DATE = 0x4200BC
     DATA = 0x4200C2
     ATTRIBUTES = 0x420125
 
@@ -273,6 +275,24 @@ class KmipClient:
             name = tag.name.replace("_", " ").title()  # in KMIP 1.x
             found.append([0, *named.get(name, ()), *_all(tagged, tag, int)][-1])
         return Attributes(_one(answer, Tag.UNIQUE_IDENTIFIER, str), *found)
+
+    def created(self, key: str) -> int:
+        """Return when a key was created, in seconds since 1970. It may predate this server."""
+        answer = self.ask(Operation.GET_ATTRIBUTES, (text(Tag.UNIQUE_IDENTIFIER, key),))
+        tags = (Tag.INITIAL_DATE, Tag.ORIGINAL_CREATION_DATE)
+        names = {tag.name.replace("_", " ").title() for tag in tags}  # in KMIP 1.x
+        values = [
+            value
+            for item in _all(answer, Tag.ATTRIBUTE, tuple)
+            if _one(item, Tag.ATTRIBUTE_NAME, str) in names
+            for value in _all(item, Tag.ATTRIBUTE_VALUE, bytes)
+        ]
+        for part in _all(answer, Tag.ATTRIBUTES, tuple):
+            values += [value for tag in tags for value in _all(part, tag, bytes)]
+        times = [int.from_bytes(value, "big") for value in values]
+        if not times or not 0 < min(times) < 1 << 34:
+            raise KmipError("the KMIP server reports no Initial Date: ask its administrator")
+        return min(times)
 
     def crypt(self, operation: Operation, key: str, iv: bytes, data: bytes) -> bytes:
         """Encrypts or decrypts with AES-CBC without padding; *data* is of whole blocks."""

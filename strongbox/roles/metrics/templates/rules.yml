@@ -112,6 +112,13 @@ groups:
     annotations:
       summary: 'Certificate {{ $labels.name }} on {{ $labels.instance }} is past its renewal date'
       description: Connections fail once it expires. Run deploys/rotate_certs.py, which renews all due certificates without downtime.
+  - alert: KeyRotationDue
+    expr: time() > min by (cluster, kind) (strongbox_key_rotation_timestamp_seconds{job="kafka-strongbox"})
+    for: 1d
+    labels: {severity: warning}
+    annotations:
+      summary: 'A key of kind {{ $labels.kind }} in {{ $labels.cluster }} is due for rotation'
+      description: Its cryptoperiod ends within 30 days, and deploys/verify.py then fails. The inventory in the latest report shows the key. To rotate it, see `strongbox help key-inventory`; then run deploys/verify.py.
   - alert: VerificationFindings
     expr: strongbox_verification_findings{job="kafka-strongbox"} + strongbox_verification_unknown{job="kafka-strongbox"} > 0
     labels: {severity: warning}

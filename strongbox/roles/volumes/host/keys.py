@@ -227,7 +227,8 @@ def reencrypt(device: str, digest: str, action: str, slot: str = "", uuid: str =
     if action == "begin":
         # At once: a pin that waited for any next key would accept a planted one.
         pin = replace(Pin.from_json(read_pins().get(uuid, "")), next_volume_key=ANY_KEY)
-        write_pin(uuid, check_header(disk.metadata(), pin))
+        pin = check_header(disk.metadata(), pin)
+        write_pin(uuid, pin.dating(pin.next_volume_key))
 
 
 def claim(disk: Disk, uuid: str = "") -> None:

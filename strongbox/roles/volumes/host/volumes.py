@@ -112,7 +112,8 @@ def format_disk(
     disk.change("storing its token", *STORE_TOKEN, "--", disk.path, given=token)
     trying = ("cryptsetup", "open", "--test-passphrase", "--type", "luks2", "--key-slot", "0", *KEY)
     disk.change("testing its key", *trying, "--", disk.path, given=key)
-    write_pin(uuid, pin_of(disk.metadata()))
+    pin = pin_of(disk.metadata())
+    write_pin(uuid, pin.dating(pin.volume_key, *(item.identity for item in pin.entries)))
 
 
 def volume_on(device: str, uuid: str, label: str = "") -> Disk:

@@ -9,7 +9,10 @@ from pyinfra.api.exceptions import OperationError
 from rich.console import Console
 from rich.table import Table
 
+from strongbox.roles.common import cryptoperiods
+from strongbox.roles.common.assets import KeyKind
 from strongbox.roles.common.operations import barrier, once
+from strongbox.roles.volumes.assets import due_purposes
 from strongbox.roles.volumes.files import VolumeKeys, VolumesHost
 from strongbox.roles.volumes.keys import erase, plan
 from strongbox.roles.volumes.keys.life import ERRORS
@@ -64,9 +67,20 @@ def rotate(hosts: Hosts) -> None:
                     name=f"Keys: rotate the keys of {volume.name}",
                     volume=volume,
                     keys=mine,
-                    rotate=_ROTATED[mine.settings.rotate],
+                    rotate=_to_rotate(volume, headers[volume], mine),
                 )
         barrier(name=f"wait for all hosts: keys of {name} are rotated", label=f"keys of {name}")
+
+
+def _to_rotate(volume: VolumeKeys, header: Header, keys: VolumesHost) -> frozenset[Purpose]:
+    if keys.settings.rotate != "due":
+        return _ROTATED[keys.settings.rotate]
+    if not keys.cryptoperiods.days.keys() & {KeyKind.MACHINE, KeyKind.RECOVERY}:
+        raise OperationError(
+            f"volumes_rotate=due: {cryptoperiods.SETTING} has neither 'machine' nor 'recovery', so "
+            "no key can be due: set it in group_data (see `strongbox help key-inventory`)"
+        )
+    return due_purposes(volume, header, keys.cryptoperiods, once("today", cryptoperiods.today))
 
 
 def reencrypt(hosts: Hosts) -> None:
@@ -141,7 +155,7 @@ def _show(hosts: Hosts, headers: Mapping[VolumeKeys, Header]) -> bool:
                 named.add(keys.settings.keyslot_confirm)
             try:
                 seen, _, steps = planned(
-                    volume, headers[volume], keys, _ROTATED[keys.settings.rotate]
+                    volume, headers[volume], keys, _to_rotate(volume, headers[volume], keys)
                 )
             except ERRORS as error:
                 raise OperationError(f"{volume.name}: {error}") from None

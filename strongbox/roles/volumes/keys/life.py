@@ -287,7 +287,7 @@ class Life:
         def announce(_: Head, digest: str) -> None:
             nonlocal found
             entry = Pinned(str(purpose), epoch, digest, fingerprint)
-            found = self.store_pin(found, self.pin(found).adding(entry))
+            found = self.store_pin(found, self.pin(found).adding(entry).dating(entry.identity))
 
         self.records.put_recovery(
             self.volume.context(purpose), self.volume.uuid, epoch, key, announce
@@ -302,7 +302,7 @@ class Life:
             token = replace(token, wrapped=wrapped)
             fingerprint = key_fingerprint(key, self.volume.uuid, token.purpose, token.epoch)
             entry = replace(token_entry(token), fingerprint=fingerprint)
-            found = self.store_pin(found, self.pin(found).adding(entry))
+            found = self.store_pin(found, self.pin(found).adding(entry).dating(entry.identity))
         slots, text = (str(token.id), str(by.slot)), (token.to_json(),)
         return self._change("keys-token", found, "stage", *slots, text=text, keys=(by,))
 

@@ -111,6 +111,7 @@ def _adopt(life: Life, found: Header, pin: Pin, adoption: Adoption) -> tuple[Hea
     for head in adoption.records:
         path = life.records.set_aside(head)
         said.append(f"{head.path} cannot be authenticated and is not used: renamed to {path.name}")
+    pin = pin.with_dates_of(life.pin(found))
     found = life.store_pin(found, replace(pin, adopted=found.image))
     keys = filter(None, map(found.keys.current, Purpose))
     taken = ", ".join(f"{token.purpose.label} of epoch {token.epoch}" for token in keys)

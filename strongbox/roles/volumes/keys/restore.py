@@ -151,7 +151,7 @@ def _pin_for(life: Life, found: Header, backup: Copy, head: Head) -> Pin:
             "from version control"
         ) from None
     kept = (*former.of(Purpose.RECOVERY), *former.of(BACKUP))
-    return pin.adding(Pinned(BACKUP, head.epoch, "", head.sha256), *kept)
+    return pin.adding(Pinned(BACKUP, head.epoch, "", head.sha256), *kept).with_dates_of(former)
 
 
 def _check(volume: VolumeKeys, found: Header, image: bytes) -> Copy:

@@ -1,0 +1,33 @@
+"""The connection to the SIEM and its client certificate, for the inventory."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+
+from strongbox.roles.audit import files
+from strongbox.roles.audit.part import Audit
+from strongbox.roles.common.assets import Asset, Protocol
+from strongbox.roles.common.part import Part
+from strongbox.roles.tls.assets import certificate_asset
+
+
+class SiemAssets(Part):
+    @property
+    def assets(self) -> Iterator[Asset]:
+        settings = self.here.node.audit
+        if not settings.siem:
+            return
+        yield Protocol(
+            id=f"tls-siem-{self.here.name}",
+            name="TLS",
+            purpose="audit events",
+            place=f"outbound to {settings.siem}",
+            is_observed=False,
+            family="tls",
+        )
+        if settings.identity:  # otherwise its certificate is in one of the host's keystores
+            host = self.here.part(Audit).host
+            yield certificate_asset(
+                files.company_certificate(host), "SIEM client certificate", "mTLS to the SIEM",
+                files.company_identity(host), self.here.file_protection,
+            )  # fmt: skip

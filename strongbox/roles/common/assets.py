@@ -1,0 +1,152 @@
+"""The entries of the cryptographic inventory: keys, certificates and protocols. Pure.
+
+Each role lists its own in `Part.assets`. An entry never holds key material, or anything against
+which a guess of a secret could be tested.
+"""
+
+from __future__ import annotations
+
+import datetime
+import hashlib
+from collections.abc import Callable, Iterable
+from dataclasses import dataclass
+from enum import StrEnum
+
+from pyinfra.api.exceptions import PyinfraError
+
+from strongbox.roles.common.claims import CouldNotLook
+from strongbox.roles.common.errors import OperatorError
+
+
+class KeyKind(StrEnum):
+    """The kinds of key that can have a cryptoperiod, as ``evidence_cryptoperiod_days`` has them."""
+
+    MACHINE = "machine"
+    RECOVERY = "recovery"
+    VOLUME = "volume"
+    WRAPPING = "wrapping"
+    EBS = "ebs"
+    MESSAGE = "message"
+    SIGNING = "signing"
+    CERTIFICATE = "certificate"
+    CA = "ca"
+
+
+class KeyExchange(StrEnum):
+    """Whether a port accepts key exchange groups that combine ECDH with ML-KEM."""
+
+    CLASSICAL = "classical"
+    OFFERS_HYBRID = "offers hybrid"
+    HYBRID_ONLY = "hybrid only"
+
+
+@dataclass(frozen=True)
+class Algorithm:
+    """:param primitive: as CycloneDX names it, such as ``signature`` or ``block-cipher``."""
+
+    name: str
+    primitive: str
+
+    @property
+    def is_classical_public_key(self) -> bool:
+        return self.primitive in ("signature", "key-agree", "pke")
+
+
+AES_256 = Algorithm("AES-256", "block-cipher")
+AES_256_GCM = Algorithm("AES-256-GCM", "ae")
+AES_256_XTS = Algorithm("AES-256-XTS", "block-cipher")
+
+
+@dataclass(frozen=True, kw_only=True)
+class Asset:
+    """
+    :param id: the same in every report, for as long as it is the same asset.
+    :param place: where it is stored or used; without the host's name, so that rows can be folded.
+    :param is_on_host: False for what is on the operator's machine, in a key service or with
+        applications.
+    :param is_observed: it was read from a host, a key service or a file, and not only declared.
+    """
+
+    id: str
+    name: str
+    purpose: str
+    place: str
+    is_on_host: bool = True
+    is_observed: bool = True
+
+
+@dataclass(frozen=True, kw_only=True)
+class Key(Asset):
+    """
+    :param material: as CycloneDX names it: ``secret-key``, ``private-key``, ``password``, …
+    :param kind: None for a key that has no cryptoperiod, such as one that only decrypts.
+    :param created: the day (UTC) of the key material, where that was recorded.
+    :param date_error: why its key service gave no date. The id of such a key survives rotations,
+        so neither a declared date nor an earlier report can tell its age.
+    :param rotation: the command or steps that replace it.
+    """
+
+    algorithm: Algorithm
+    protection: str
+    bits: int = 0
+    material: str = "secret-key"
+    kind: KeyKind | None = None
+    created: datetime.date | None = None
+    date_error: str = ""
+    rotation: str = ""
+
+
+@dataclass(frozen=True, kw_only=True)
+class Certificate(Key):
+    """An X.509 certificate with its key pair."""
+
+    subject: str
+    issuer: str
+    not_before: datetime.datetime
+    not_after: datetime.datetime
+    signature: Algorithm
+
+
+@dataclass(frozen=True, kw_only=True)
+class Protocol(Asset):
+    """One version of a protocol on one port.
+
+    :param family: ``tls`` or ``ssh``.
+    :param key_exchange: of the whole port; None if it is not known.
+    """
+
+    family: str
+    version: str = ""
+    suites: tuple[str, ...] = ()
+    groups: tuple[Algorithm, ...] = ()
+    key_exchange: KeyExchange | None = None
+
+
+@dataclass(frozen=True)
+class Listing:
+    """:param gaps: one line for each thing that could not be listed."""
+
+    assets: tuple[Asset, ...] = ()
+    gaps: tuple[str, ...] = ()
+
+    def __add__(self, other: Listing) -> Listing:
+        return Listing((*self.assets, *other.assets), (*self.gaps, *other.gaps))
+
+
+def collect(source: Callable[[], Iterable[Asset]]) -> Listing:
+    """Return the assets of a source. If it fails, keep those so far and record the gap."""
+    assets: list[Asset] = []
+    try:
+        for asset in source():
+            assets.append(asset)
+    except (CouldNotLook, OperatorError, PyinfraError) as error:
+        return Listing(tuple(assets), (str(error),))
+    except Exception as error:  # a host can answer anything, which must not end the verification
+        gap = f"some keys could not be listed ({type(error).__name__}: {error})"
+        return Listing(tuple(assets), (gap[:300],))
+    return Listing(tuple(assets))
+
+
+def short_id(kind: str, identity: str) -> str:
+    """Return an id such as ``volume-3f2a…`` for a key with this public identity."""
+    return f"{kind}-{hashlib.sha256(identity.encode()).hexdigest()[:16]}"

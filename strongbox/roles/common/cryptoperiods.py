@@ -1,0 +1,59 @@
+"""The maximum age of each kind of key, and when a key is due for rotation. Pure."""
+
+from __future__ import annotations
+
+import datetime
+from collections.abc import Mapping
+from dataclasses import dataclass, field
+
+from strongbox.roles.common.assets import Key
+
+SETTING, DATES_SETTING = "evidence_cryptoperiod_days", "evidence_key_dates"
+#: A key is due this long before its cryptoperiod ends, or for the last quarter of a short one.
+WARNING_DAYS = 30
+# Around midnight, clocks that are in step can still be on different days.
+_CLOCK_TOLERANCE = datetime.timedelta(days=1)
+
+
+def today() -> datetime.date:
+    return datetime.datetime.now(datetime.UTC).date()
+
+
+def is_in_future(day: datetime.date, now: datetime.date) -> bool:
+    return day > now + _CLOCK_TOLERANCE
+
+
+@dataclass(frozen=True)
+class Cryptoperiods:
+    """
+    :param days: by `KeyKind`.
+    :param dates: declared creation dates, by `Key.id`.
+    """
+
+    days: Mapping[str, int] = field(default_factory=dict)
+    dates: Mapping[str, datetime.date] = field(default_factory=dict)
+
+    def limit(self, key: Key) -> int:
+        """Return the key's maximum age in days, or 0 if it has none."""
+        return self.days.get(key.kind, 0) if key.kind else 0
+
+    def created(self, key: Key) -> datetime.date | None:
+        """Return the recorded date, or else the declared one."""
+        return key.created or (None if key.date_error else self.dates.get(key.id))
+
+    def last_day(self, key: Key) -> datetime.date | None:
+        """Return the last day of the key's cryptoperiod, if it has one and its age is known."""
+        created, limit = self.created(key), self.limit(key)
+        return created + datetime.timedelta(days=limit) if created and limit else None
+
+    def due_from(self, key: Key) -> datetime.date | None:
+        last_day = self.last_day(key)
+        warning = datetime.timedelta(days=min(WARNING_DAYS, self.limit(key) // 4))
+        return last_day - warning if last_day else None
+
+    def is_due(self, key: Key, now: datetime.date) -> bool:
+        """Whether a key should be rotated now. One without a credible date should."""
+        created, due_from = self.created(key), self.due_from(key)
+        if created is None or due_from is None:
+            return bool(self.limit(key))
+        return now >= due_from or is_in_future(created, now)

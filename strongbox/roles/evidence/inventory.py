@@ -1,0 +1,208 @@
+"""The cryptographic inventory of a cluster, as the report shows and stores it. Pure."""
+
+from __future__ import annotations
+
+import datetime
+from collections.abc import Callable, Iterable, Mapping, Sequence
+from dataclasses import asdict, dataclass, field, fields, replace
+from typing import Any, NamedTuple, TypeVar
+
+from strongbox.roles.common.assets import (
+    Algorithm,
+    Asset,
+    Certificate,
+    Key,
+    KeyExchange,
+    Listing,
+    Protocol,
+)
+from strongbox.roles.common.claims import counted
+from strongbox.roles.common.cryptoperiods import Cryptoperiods
+from strongbox.roles.common.text import few
+from strongbox.roles.evidence.key_age import FirstListed
+
+T = TypeVar("T")
+
+
+class Entry(NamedTuple):
+    """:param host: empty for an asset that is not on a host."""
+
+    asset: Asset
+    host: str
+
+    @property
+    def location(self) -> str:
+        return f"{self.host}: {self.asset.place}" if self.host else self.asset.place
+
+
+class KeyRow(NamedTuple):
+    name: str
+    purpose: str
+    place: str
+    algorithm: str
+    protection: str
+    age: str
+    ends: str
+    is_overdue: bool
+    source: str
+
+
+class ProtocolRow(NamedTuple):
+    name: str
+    purpose: str
+    place: str
+    suites: tuple[str, ...]
+    groups: tuple[str, ...]
+    key_exchange: str
+    source: str
+
+
+@dataclass(frozen=True)
+class Inventory:
+    """
+    :param gaps: what could not be listed, with the hosts.
+    :param first_listed: includes keys that are gone, so that one that returns is not new.
+    """
+
+    today: datetime.date = datetime.date.min
+    entries: Sequence[Entry] = ()
+    gaps: Mapping[str, Sequence[str]] = field(default_factory=dict)
+    periods: Cryptoperiods = field(default_factory=Cryptoperiods)
+    first_listed: FirstListed = field(default_factory=dict)
+
+    @staticmethod
+    def of(
+        listings: Mapping[str, Listing],
+        periods: Cryptoperiods,
+        first_listed: FirstListed,
+        today: datetime.date,
+        clean: Callable[[str], str],
+    ) -> Inventory:
+        """
+        :param listings: by host.
+        :param clean: escapes text that came from a host.
+        """
+        entries: dict[Entry, None] = {}
+        gaps: dict[str, list[str]] = {}
+        for host, listing in sorted(listings.items()):
+            for asset in listing.assets:
+                entries[Entry(_cleaned(asset, clean), host if asset.is_on_host else "")] = None
+            for gap in dict.fromkeys(listing.gaps):
+                gaps.setdefault(clean(gap), []).append(host)
+        undated = {
+            key.id: today
+            for key, _ in entries
+            if isinstance(key, Key) and key.kind and not (key.created or key.date_error)
+        }
+        return Inventory(today, [*entries], gaps, periods, {**undated, **first_listed})
+
+    def key_rows(self, certificates: bool) -> dict[KeyRow, list[str]]:
+        """Return the rows of keys or of certificates, each with its hosts."""
+        return _folded(
+            (self._key_row(asset), host)
+            for asset, host in self.entries
+            if isinstance(asset, Key) and isinstance(asset, Certificate) == certificates
+        )
+
+    def _key_row(self, key: Key) -> KeyRow:
+        last_day = self.periods.last_day(key)
+        ends = [f"cryptoperiod until {last_day}"] if last_day else []
+        algorithm = key.algorithm.name
+        if isinstance(key, Certificate):
+            ends.append(f"expires {key.not_after:%Y-%m-%d}")
+            algorithm += f", signed with {key.signature.name}"
+        elif key.bits:
+            algorithm += f", {key.bits}-bit key"
+        return KeyRow(
+            key.name, key.purpose, key.place, algorithm, key.protection, self._age(key),
+            ", ".join(ends), bool(last_day and last_day < self.today), _source(key),
+        )  # fmt: skip
+
+    def _age(self, key: Key) -> str:
+        if created := self.periods.created(key):
+            days = (self.today - created).days
+            age = counted(days, "day") if days >= 0 else "in the future"
+            return f"{age} ({created}{'' if key.created else ', declared'})"
+        listed = self.first_listed.get(key.id, self.today)
+        return f"unknown, in reports since {listed}" if listed < self.today else "unknown"
+
+    @property
+    def protocol_rows(self) -> dict[ProtocolRow, list[str]]:
+        return _folded(
+            (
+                ProtocolRow(
+                    it.name, it.purpose, it.place, it.suites, tuple(g.name for g in it.groups),
+                    it.key_exchange or "unknown", _source(it),
+                ),
+                host,
+            )
+            for it, host in self.entries
+            if isinstance(it, Protocol)
+        )  # fmt: skip
+
+    @property
+    def classical(self) -> dict[str, str]:
+        """Return what relies on classical public-key cryptography, by the use."""
+        found: dict[str, dict[str, None]] = {}
+
+        def add(use: str, what: str) -> None:
+            found.setdefault(use, {})[what] = None
+
+        for asset, _ in self.entries:
+            if isinstance(asset, Protocol):
+                what = "SSH" if asset.family == "ssh" else asset.place
+                if asset.key_exchange is KeyExchange.CLASSICAL:
+                    add("Key exchange", what)
+                elif asset.key_exchange is KeyExchange.OFFERS_HYBRID:
+                    add("Key exchange, if the client does not choose hybrid", what)
+            elif isinstance(asset, Key) and asset.algorithm.is_classical_public_key:
+                if asset.algorithm.primitive != "signature":
+                    add(f"Key wrapping with {asset.algorithm.name}", asset.name)
+                else:
+                    is_certificate = isinstance(asset, Certificate)
+                    add("Signatures", "X.509 certificates" if is_certificate else asset.name)
+        return {use: few([*names], 12) for use, names in sorted(found.items())}
+
+    def as_data(self) -> dict[str, object]:
+        return {
+            "complete": not self.gaps,
+            "gaps": [{"reason": gap, "hosts": hosts} for gap, hosts in self.gaps.items()],
+            "cryptoperiod_days": self.periods.days,
+            "assets": [self._entry_data(entry) for entry in self.entries],
+            "first_listed": {key: str(day) for key, day in sorted(self.first_listed.items())},
+        }
+
+    def _entry_data(self, entry: Entry) -> dict[str, object]:
+        asset = entry.asset
+        data = {"type": type(asset).__name__.lower(), "host": entry.host, **asdict(asset)}
+        del data["is_on_host"]
+        data["observed"] = data.pop("is_observed")
+        if isinstance(asset, Key):
+            data["declared_date"] = None if asset.created else self.periods.created(asset)
+            data["cryptoperiod_until"] = self.periods.last_day(asset)
+        return {
+            name: value.isoformat() if isinstance(value, datetime.date) else value
+            for name, value in data.items()
+        }
+
+
+def _source(asset: Asset) -> str:
+    return "observed" if asset.is_observed else "declared"
+
+
+def _folded(rows: Iterable[tuple[T, str]]) -> dict[T, list[str]]:
+    hosts: dict[T, list[str]] = {}
+    for row, host in rows:
+        names = hosts.setdefault(row, [])
+        if host and host not in names:
+            names.append(host)
+    return hosts
+
+
+def _cleaned(value: Any, clean: Callable[[str], str]) -> Any:
+    if isinstance(value, Asset | Algorithm):
+        changes = {it.name: _cleaned(getattr(value, it.name), clean) for it in fields(value)}
+        return replace(value, **changes)
+    if isinstance(value, tuple):
+        return tuple(_cleaned(item, clean) for item in value)
+    return clean(value) if type(value) is str else value

@@ -1,0 +1,90 @@
+"""The check that no key is older than its cryptoperiod. Pure."""
+
+from __future__ import annotations
+
+import datetime
+from collections.abc import Iterable, Mapping
+
+from strongbox.roles.common.assets import Asset, Key, Listing
+from strongbox.roles.common.claims import Check, Judgement, Observed, counted
+from strongbox.roles.common.cryptoperiods import (
+    DATES_SETTING,
+    SETTING,
+    Cryptoperiods,
+    is_in_future,
+)
+
+KEY_AGE = Check("keys.age", "No key is older than the cryptoperiod of its kind", ("PCI 3.7.4",))
+#: For each key without a recorded date, by its id: the day of the first report that listed it.
+FirstListed = Mapping[str, datetime.date]
+
+
+def check_ages(
+    listing: Listing, periods: Cryptoperiods, first_listed: FirstListed, today: datetime.date
+) -> Judgement:
+    """A key of unknown age never passes. It fails once reports have listed it for too long."""
+    keys = [asset for asset in listing.assets if isinstance(asset, Key) and asset.kind]
+    wrong, unclear = [], [*listing.gaps]
+    ages: dict[str, list[int]] = {}
+    for key in filter(periods.limit, keys):
+        created = periods.created(key)
+        listed = None if key.created or key.date_error else first_listed.get(key.id)
+        if problem := _problem(key, created, listed, periods.limit(key), today):
+            wrong.append(f"{key.name} {problem}")
+        elif key.date_error:
+            unclear.append(f"{key.name} is of unknown age: {key.date_error}")
+        elif created is None:
+            unclear.append(
+                f"{key.name} is of unknown age: declare the date of {key.id} in {DATES_SETTING}, "
+                f"or rotate it: {key.rotation}"
+            )
+        else:
+            label = f"{key.kind}" if key.created else f"{key.kind} (declared date)"
+            ages.setdefault(label, []).append(max((today - created).days, 0))
+    seen = "; ".join(
+        f"{label}: {counted(len(days), 'key')}, at most {counted(max(days), 'day')} old"
+        for label, days in ages.items()
+    )
+    unlimited = dict.fromkeys(str(key.kind) for key in keys if not periods.limit(key))
+    off = [f"{SETTING} has no {kind!r}" for kind in unlimited]
+    return Judgement(wrong, Observed(sum(map(len, ages.values())), seen), unclear, off)
+
+
+def _problem(
+    key: Key,
+    created: datetime.date | None,
+    listed: datetime.date | None,
+    limit: int,
+    today: datetime.date,
+) -> str:
+    exceeded = f"and its cryptoperiod is {counted(limit, 'day')}. Rotate it: {key.rotation}"
+    if created is None:
+        is_old = listed and (today - listed).days > limit
+        return f"has been in reports since {listed}, {exceeded}" if is_old else ""
+    if listed and created > listed:
+        return (
+            f"is dated {created} in {DATES_SETTING}, but the report of {listed} already lists it: "
+            f"correct the date of {key.id}"
+        )
+    if is_in_future(created, today):
+        fix = f"correct the date of {key.id} in {DATES_SETTING}"
+        if key.created:
+            fix = f"correct this machine's clock; if that is right, rotate the key: {key.rotation}"
+        return f"is dated {created}, which is in the future: {fix}"
+    return f"was created on {created}, {exceeded}" if (today - created).days > limit else ""
+
+
+def due_metrics(assets: Iterable[Asset], periods: Cryptoperiods) -> str:
+    """Return, for Prometheus, when the first key of each kind is due for rotation."""
+    days: dict[str, list[datetime.date]] = {}
+    for key in assets:
+        if isinstance(key, Key) and (day := periods.due_from(key)):
+            days.setdefault(str(key.kind), []).append(day)
+    return "".join(
+        f'strongbox_key_rotation_timestamp_seconds{{kind="{kind}"}} {_midnight(min(due))}\n'
+        for kind, due in sorted(days.items())
+    )
+
+
+def _midnight(day: datetime.date) -> int:
+    return int(datetime.datetime.combine(day, datetime.time(), datetime.UTC).timestamp())

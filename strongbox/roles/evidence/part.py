@@ -1,0 +1,64 @@
+"""What the verification itself adds to a host: the check of key ages, and the entries of SSH."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Iterator
+from pathlib import Path
+
+from pyinfra import inventory
+
+from strongbox.roles.common import cryptoperiods
+from strongbox.roles.common.assets import Algorithm, Asset, Key, KeyExchange, Protocol
+from strongbox.roles.common.claims import Judgement, RoleClaim, switched_off
+from strongbox.roles.common.part import Part
+from strongbox.roles.evidence import kept
+from strongbox.roles.evidence.key_age import KEY_AGE, check_ages
+
+
+class KeyAges(Part):
+    checks = (KEY_AGE,)
+
+    @property
+    def claims(self) -> Iterable[RoleClaim]:
+        if not self.here.cryptoperiods.days:
+            return (switched_off(KEY_AGE, f"{cryptoperiods.SETTING} is not set"),)
+        return (RoleClaim(KEY_AGE, self._check),)
+
+    def _check(self) -> Judgement:
+        cluster = self.here.cluster
+        listed = kept.first_listed(Path(cluster.evidence_dir) / cluster.name)
+        return check_ages(self.here.assets, self.here.cryptoperiods, listed, cryptoperiods.today())
+
+
+class Ssh(Part):
+    @property
+    def assets(self) -> Iterator[Asset]:
+        """Describe this run's own connection. sshd may accept more from other clients."""
+        client = getattr(inventory.get_host(self.here.name).connector, "client", None)
+        transport = client.get_transport() if client else None
+        if transport is None:  # @local
+            return
+        offered = transport.get_security_options().kex
+        may_be_hybrid = any("mlkem" in name or "sntrup" in name for name in offered)
+        yield Protocol(
+            id=f"ssh-{self.here.name}",
+            name="SSH",
+            purpose="deploys, which carry the keys of volumes and keystores",
+            place="the connection of this verification",
+            family="ssh",
+            version="2",
+            suites=(transport.local_cipher,),
+            # paramiko does not keep the method that was agreed.
+            key_exchange=None if may_be_hybrid else KeyExchange.CLASSICAL,
+        )
+        key = transport.get_remote_server_key()
+        yield Key(
+            id=f"ssh-{key.fingerprint}",
+            name="SSH host key",
+            purpose="authenticates the host to operators",
+            place="sshd",
+            algorithm=Algorithm(key.get_name(), "signature"),
+            bits=key.get_bits(),
+            material="private-key",
+            protection="not managed by strongbox",
+        )

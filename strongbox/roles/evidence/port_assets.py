@@ -1,0 +1,91 @@
+"""Turns the answer of `probes/suites.py` into entries of the inventory. Pure."""
+
+from __future__ import annotations
+
+from collections.abc import Collection, Mapping
+from typing import Any
+
+from pydantic import BaseModel, ValidationError
+
+from strongbox.roles.common.assets import Algorithm, KeyExchange, Listing, Protocol
+from strongbox.roles.common.listener import Listener
+from strongbox.roles.evidence.model import Expected
+from strongbox.roles.evidence.probes.suites import HYBRID_GROUPS
+
+_PURPOSES = {"quorum": "ZooKeeper quorum", "zookeeper": "ZooKeeper clients", "https": "HTTPS"}
+
+
+class _Version(BaseModel):
+    suites: list[str]
+    groups: list[str]
+
+
+class _Port(BaseModel):
+    versions: dict[str, _Version] = {}
+    absent: str = ""
+    error: str = ""
+
+
+def question(declared: Expected) -> dict[str, Any]:
+    """Return what `probes/suites.py` is asked: the host's own ports."""
+    return {
+        "ports": [
+            {"name": declared.hostname, "port": item.port, "protocol": item.protocol}
+            for item in declared.listeners
+        ]
+    }
+
+
+def key_exchange(versions: Collection[str], groups: Collection[str]) -> KeyExchange:
+    """:param groups: of TLS 1.3. Older versions have no hybrid ones."""
+    hybrid = {*groups} & {*HYBRID_GROUPS.values()}
+    if not hybrid:
+        return KeyExchange.CLASSICAL
+    is_only = hybrid == {*groups} and {*versions} == {"1.3"}
+    return KeyExchange.HYBRID_ONLY if is_only else KeyExchange.OFFERS_HYBRID
+
+
+def port_assets(declared: Expected, said: Mapping[str, Any]) -> Listing:
+    """List what each port accepts. One that could not be probed is listed as it is declared."""
+    answers = said.get("ports")
+    if not isinstance(answers, list) or len(answers) != len(declared.listeners):
+        answers = [{"error": said.get("error") or "the probe result is invalid"}]
+        answers *= len(declared.listeners)
+    found = Listing()
+    for listener, answer in zip(declared.listeners, answers, strict=True):
+        found += _of_port(declared.name, listener, answer)
+    return found
+
+
+def _of_port(host: str, listener: Listener, answer: object) -> Listing:
+    try:
+        port = _Port.model_validate(answer)
+    except ValidationError:
+        port = _Port()
+    if port.absent and listener.optional:
+        return Listing()
+    unprobed = {
+        it.removeprefix("TLSv"): _Version(suites=[], groups=[]) for it in listener.protocols
+    }
+    groups = [group for version in port.versions.values() for group in version.groups]
+    assets = tuple(
+        Protocol(
+            id=f"tls-{name}-{host}:{listener.port}",
+            name=f"TLS {name}",
+            purpose=_PURPOSES.get(listener.protocol, f"listener {listener.name}".strip()),
+            place=f"port {listener.port}",
+            is_observed=bool(port.versions),
+            family="tls",
+            version=name,
+            suites=tuple(version.suites),
+            groups=tuple(
+                Algorithm(group, "kem" if group in HYBRID_GROUPS.values() else "key-agree")
+                for group in version.groups
+            ),
+            key_exchange=key_exchange(port.versions, groups) if port.versions else None,
+        )
+        for name, version in (port.versions or unprobed).items()
+    )
+    why = port.absent or port.error or "the probe result is invalid"
+    gaps = () if port.versions else (f"port {listener.port} could not be probed: {why}",)
+    return Listing(assets, gaps)

@@ -1,0 +1,144 @@
+"""The certificates of hosts, clients and CAs with their keys, for the inventory."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from dataclasses import replace
+
+from cryptography import x509
+from cryptography.exceptions import UnsupportedAlgorithm
+from cryptography.hazmat.primitives import hashes
+from cryptography.hazmat.primitives.asymmetric import ec, rsa
+from cryptography.x509.oid import SignatureAlgorithmOID
+
+from strongbox.roles.common.assets import Algorithm, Asset, Certificate, KeyKind
+from strongbox.roles.common.claims import CouldNotLook
+from strongbox.roles.common.part import Part
+from strongbox.roles.tls import authority, identities
+from strongbox.roles.tls.authority import Authorities, Authority, Stage
+from strongbox.roles.tls.certificates import HostCertificates
+from strongbox.roles.tls.facts import HostStores
+from strongbox.roles.tls.leaf import common_name
+from strongbox.roles.tls.overview import RENEW
+from strongbox.roles.tls.reading import found
+
+_CURVES = {"secp256r1": "P-256", "secp384r1": "P-384", "secp521r1": "P-521"}
+_SIGNATURES = {
+    oid: name.replace("_WITH_", "-").replace("_", "-")
+    for name, oid in vars(SignatureAlgorithmOID).items()
+    if isinstance(oid, x509.ObjectIdentifier)
+}
+
+
+def ca_key_protection(ca: Authority) -> str:
+    """Return what protects a CA's private key."""
+    return "the CA passphrase (age, scrypt)"
+
+
+def certificate_asset(
+    certificate: x509.Certificate, name: str, purpose: str, place: str, protection: str
+) -> Certificate:
+    """Every certificate is issued for a new key, so its start is also the date of the key."""
+    algorithm, bits = _key_algorithm(certificate)
+    signature = certificate.signature_algorithm_oid
+    return Certificate(
+        id=f"x509-{certificate.fingerprint(hashes.SHA256()).hex()}",
+        name=name,
+        purpose=purpose,
+        place=place,
+        algorithm=Algorithm(algorithm, "signature"),
+        bits=bits,
+        material="private-key",
+        protection=protection,
+        created=certificate.not_valid_before_utc.date(),
+        subject=certificate.subject.rfc4514_string(),
+        issuer=certificate.issuer.rfc4514_string(),
+        not_before=certificate.not_valid_before_utc,
+        not_after=certificate.not_valid_after_utc,
+        signature=Algorithm(_SIGNATURES.get(signature, signature.dotted_string), "signature"),
+    )
+
+
+def _key_algorithm(certificate: x509.Certificate) -> tuple[str, int]:
+    try:
+        key = certificate.public_key()
+    except (UnsupportedAlgorithm, ValueError):
+        key = None
+    if isinstance(key, ec.EllipticCurvePublicKey):
+        return f"ECDSA {_CURVES.get(key.curve.name, key.curve.name)}", key.key_size
+    if isinstance(key, rsa.RSAPublicKey):
+        return f"RSA-{key.key_size}", key.key_size
+    oid = certificate.public_key_algorithm_oid
+    return _SIGNATURES.get(oid, oid.dotted_string), 0
+
+
+def of_stores(
+    certificates: HostCertificates, seen: HostStores, authorities: Authorities, protection: str
+) -> Iterator[Certificate]:
+    """List each keystore's certificate, and the external CAs in its chain and truststore.
+
+    :param protection: of the keystores.
+    :raises CouldNotLook: at the end, if a keystore could not be read.
+    """
+    own, unreadable = authorities.known(), []
+    for base, store in certificates.stores.items():
+        observed, name = seen.stores[base], base.rpartition("/")[2]
+        if observed.leaf is None:
+            unreadable.append(name)
+            continue
+        ports = ", ".join(str(listener.port) for listener in store.listeners)
+        purpose = f"TLS on port {ports}" if ports else "TLS"
+        path = certificates.paths(base).keystore
+        yield replace(
+            certificate_asset(observed.leaf, f"certificate {name}", purpose, path, protection),
+            kind=KeyKind.CERTIFICATE,
+            rotation=f"{RENEW} --data rotate=leaf --data rotate_ca={store.spec.authority}",
+        )
+        for ca in (*observed.chain[1:], *observed.trusted):
+            if ca not in own:
+                label = f"external CA {common_name(ca.subject)}"
+                use = "trusted CA" if ca in observed.trusted else "intermediate CA"
+                asset = certificate_asset(ca, label, use, f"store {name}", "its owner")
+                yield replace(asset, material="public-key")
+    if unreadable:
+        raise CouldNotLook(f"keystore {', '.join(unreadable)} is missing or cannot be read")
+
+
+def of_authorities(authorities: Authorities) -> Iterator[Certificate]:
+    """List the generations that are trusted. A retired one is not."""
+    for ca in authorities.all():
+        if ca.stage is not Stage.RETIRED:
+            asset = certificate_asset(
+                ca.certificate, f"CA {ca.name} g{ca.generation}", "signs certificates",
+                "CA directory", ca_key_protection(ca),
+            )  # fmt: skip
+            rotation = f"{RENEW} --data rotate=ca --data rotate_ca={ca.name}"
+            if authorities.replacing(ca.name):
+                rotation += ", which finishes the rotation that was started"
+            yield replace(asset, is_on_host=False, kind=KeyKind.CA, rotation=rotation)
+
+
+def of_clients(authorities: Authorities) -> Iterator[Certificate]:
+    """List the newest certificate of each client bundle."""
+    for client in identities.load(authorities.folder):
+        if client.has_certificate:
+            name = f"client certificate {client.principal} {client.listener}".strip()
+            asset = certificate_asset(
+                client.certificate, name, "mTLS client", "client bundle", "its holder"
+            )
+            yield replace(
+                asset, is_on_host=False, kind=KeyKind.CERTIFICATE, rotation=client.command
+            )
+
+
+class CertificateAssets(Part):
+    @property
+    def assets(self) -> Iterator[Asset]:
+        certificates = self.here.certificates
+        authorities = authority.load(certificates.settings.authority_dir, certificates.cluster)
+        if self.here.lists_cluster_assets:
+            yield from of_authorities(authorities)
+            yield from of_clients(authorities)
+        yield from of_stores(
+            certificates, found(certificates), authorities, self.here.file_protection
+        )

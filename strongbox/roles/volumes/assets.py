@@ -1,0 +1,147 @@
+"""The keys of a LUKS volume, for the inventory and for ``volumes_rotate=due``. Pure.
+
+Their dates are in the pin, not in the header: whoever can write to the disk cannot make a key look
+new, and headers keep their format.
+"""
+
+from __future__ import annotations
+
+import datetime
+from collections.abc import Iterator
+
+from strongbox.roles.common.assets import (
+    AES_256_GCM,
+    AES_256_XTS,
+    Algorithm,
+    Key,
+    KeyKind,
+    short_id,
+)
+from strongbox.roles.common.claims import CouldNotLook
+from strongbox.roles.common.cryptoperiods import Cryptoperiods
+from strongbox.roles.custody.protocol import KEY_BYTES
+from strongbox.roles.volumes.boot.files import KeyService
+from strongbox.roles.volumes.files import VolumeKeys
+from strongbox.roles.volumes.keys import trust
+from strongbox.roles.volumes.luks2 import Header
+from strongbox.roles.volumes.pin import (
+    CIPHER_KEY_BYTES,
+    HeaderMismatchError,
+    Pin,
+    check_header,
+    pin_of,
+)
+from strongbox.roles.volumes.token import Purpose, Token
+
+_ROTATE_DUE = "pyinfra INVENTORY deploys/rotate_volume_keys.py --data volumes_rotate=due"
+_KINDS = {Purpose.VOLUME: KeyKind.MACHINE, Purpose.RECOVERY: KeyKind.RECOVERY}
+_RECOVERY_BITS = 256
+
+
+def luks_keys(volume: VolumeKeys, header: Header) -> Iterator[Key]:
+    """:raises CouldNotLook: if the header is missing or not authentic."""
+    pin = _authentic_pin(volume, header)
+    yield Key(
+        id=short_id("volume", pin.volume_key),
+        name=f"volume key of {volume.volume}",
+        purpose="encrypts the volume's data",
+        place="LUKS2 header",
+        algorithm=AES_256_XTS,
+        bits=CIPHER_KEY_BYTES * 8,
+        protection="the keyslots",
+        kind=KeyKind.VOLUME,
+        created=_date(pin, pin.volume_key),
+        rotation="pyinfra INVENTORY deploys/reencrypt_volumes.py --data "
+        f"volumes_reencrypt_confirm={volume.name}",
+    )
+    for token in filter(None, map(header.keys.current, Purpose)):
+        yield _keyslot_key(volume, header, pin, token)
+    for slot in sorted(header.keys.unknown):
+        if header.metadata["keyslots"][str(slot)]["type"] != "reencrypt":
+            yield Key(
+                id=short_id("keyslot", f"{volume.uuid} {slot}"),
+                name=f"key of keyslot {slot} of {volume.volume}",
+                purpose="opens the volume",
+                place="unknown",
+                algorithm=_kdf(header, slot),
+                protection="not managed by strongbox",
+            )
+
+
+def backup_key(volume: VolumeKeys) -> Key:
+    return Key(
+        id=short_id("backup", volume.uuid),
+        name=f"header backup key of {volume.volume}",
+        purpose="encrypts the header backup; each backup has a new one",
+        place="key backups",
+        is_observed=False,
+        algorithm=AES_256_GCM,
+        protection="the wrapping key",
+    )
+
+
+def due_purposes(
+    volume: VolumeKeys, header: Header, periods: Cryptoperiods, today: datetime.date
+) -> frozenset[Purpose]:
+    """Return which of the volume's keyslot keys are due for rotation."""
+    try:
+        due = {key.kind for key in luks_keys(volume, header) if periods.is_due(key, today)}
+    except CouldNotLook:  # the rotation refuses this header, or pins it without dates
+        due = {kind for kind in _KINDS.values() if kind in periods.days}
+    return frozenset(purpose for purpose, kind in _KINDS.items() if kind in due)
+
+
+def _authentic_pin(volume: VolumeKeys, header: Header) -> Pin:
+    unlisted = f"the keys of volume {volume.volume!r} cannot be listed"
+    if header.newest is None or header.newest.uuid != volume.uuid:
+        raise CouldNotLook(f"{unlisted}: {volume.device} does not have its LUKS header")
+    stored = trust.stored_pin(volume, header)
+    try:
+        return check_header(header.metadata, stored) if stored else pin_of(header.metadata)
+    except HeaderMismatchError as error:
+        raise CouldNotLook(f"{unlisted}: its LUKS header is not authentic: {error}") from None
+
+
+def _keyslot_key(volume: VolumeKeys, header: Header, pin: Pin, token: Token) -> Key:
+    entry, kind = pin.entry(token.purpose, token.epoch), _KINDS[token.purpose]
+    assert entry is not None and token.slot is not None
+    # A new disk starts again at epoch 1, but continues the epochs of the recovery keys.
+    identity = entry.digest if token.wrapped else f"{volume.uuid} {token.epoch}"
+    return Key(
+        id=short_id(kind, identity),
+        name=f"{token.purpose.label} of {volume.volume}",
+        purpose="opens the volume" if token.wrapped else "opens the volume in an emergency",
+        place="LUKS2 token" if token.wrapped else "key backups, and any printed copy",
+        algorithm=_kdf(header, token.slot),
+        bits=KEY_BYTES * 8 if token.wrapped else _RECOVERY_BITS,
+        protection=f"the wrapping key{f' ({token.wrapped.scheme})' if token.wrapped else ''}",
+        kind=kind,
+        created=_date(pin, entry.identity),
+        rotation=_ROTATE_DUE,
+    )
+
+
+def _kdf(header: Header, slot: int) -> Algorithm:
+    kdf = header.metadata["keyslots"][str(slot)].get("kdf", {})
+    name = "-".join(filter(None, (kdf.get("type", "unknown"), kdf.get("hash"))))
+    return Algorithm(name.upper().replace("ARGON2ID", "Argon2id"), "kdf")
+
+
+def _date(pin: Pin, identity: str) -> datetime.date | None:
+    try:
+        return datetime.date.fromisoformat(pin.created.get(identity, ""))
+    except ValueError:
+        return None
+
+
+def boot_credential(service: KeyService) -> Key:
+    return Key(
+        id=short_id("boot", service.host),
+        name="host credential",
+        purpose="authenticates the host to the key service at boot",
+        place=service.sealed,
+        is_observed=False,
+        algorithm=Algorithm(f"{service.custody.scheme} login", "other"),
+        material="credential",
+        protection="the TPM" if service.sealed_by == "tpm2" else "a key on the root file system",
+    )
