@@ -75,6 +75,9 @@ FIRES = {
     "CertificateDue": (
         1440, {f'strongbox_certificate_renewal_timestamp_seconds{{name="c",{OF}}}': "0x3000"}
     ),
+    "KeyRotationDue": (
+        1440, {f'strongbox_key_rotation_timestamp_seconds{{kind="machine",{OF}}}': "0x3000"}
+    ),
     "VerificationFindings": (0, {f"strongbox_verification_findings{{{OF}}}": "1x600",
                                  f"strongbox_verification_unknown{{{OF}}}": "0x600"}),
     "NotVerified": (60, {f'up{{{OF}}}': "1x600"}),

@@ -7,6 +7,7 @@ from unittest.mock import Mock
 import pytest
 from paramiko import SSHException
 
+from strongbox.roles.common.assets import Listing
 from strongbox.roles.evidence import deploy, judge, proof
 from strongbox.roles.evidence.model import Check, Looked, Outcome, RoleClaim
 from strongbox.roles.evidence.proof import Crashing
@@ -21,7 +22,7 @@ ASKED = {"answers": [answer()]}
 def report(monkeypatch, look, ask):
     """After kafka2 answered so, and kafka1 as it should."""
     said = {"kafka1": {"look": seen(), "ask": ASKED}, "kafka2": {"look": look, "ask": ask}}
-    monkeypatch.setattr(deploy, "_probe", lambda name, program, asked: said[name][program])
+    monkeypatch.setattr(deploy, "_probe", lambda name, program, _: said[name].get(program, {}))
     monkeypatch.setattr(deploy, "observed", lambda paths, name: seen()["paths"])
     looked = {name: deploy._look(name, HOSTS) for name in HOSTS}
     now = datetime.datetime.now(datetime.UTC)
@@ -90,7 +91,7 @@ def test_a_host_that_is_lost_ends_neither_a_proof_nor_a_verification(monkeypatch
         "could not run the broker's out-of-memory test on kafka1: the host is no longer reachable: "
         "SSH session not active; see `journalctl -u kafka` there, then run again"
     )
-    deploy._tell(declared(metrics="/x"), [], NOW)
+    deploy._tell(declared(metrics="/x"), [], Listing(), NOW)
 
 
 def test_a_host_whose_probe_failed_does_not_keep_the_metrics_of_its_last_pass(
@@ -101,7 +102,9 @@ def test_a_host_whose_probe_failed_does_not_keep_the_metrics_of_its_last_pass(
     monkeypatch.setattr(deploy, "_looked", lambda *_: Looked(problem="the probe failed"))
     monkeypatch.setattr(deploy, "options", lambda: Mock(dry=False, json=True))
     monkeypatch.setattr(deploy, "state", Mock())
-    monkeypatch.setattr(deploy, "_tell", lambda host, answers, _: told.update({host.name: answers}))
+    monkeypatch.setattr(
+        deploy, "_tell", lambda host, answers, *_: told.update({host.name: answers})
+    )
     deploy._conclude("payments", hosts, {"kafka2": "down"}, str(tmp_path))
     assert [*told] == ["kafka1"]
     assert {item.outcome for item in told["kafka1"]} == {Outcome.UNKNOWN}

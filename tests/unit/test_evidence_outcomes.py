@@ -34,6 +34,7 @@ STRICT = {
     "custody_recipients": [RECIPIENT],
     "custody_try_days": 30,
     "patch_within_days": 30,
+    "evidence_cryptoperiod_days": {"machine": 365},
     "redaction_log_days": 30,
     "hardening_time_servers": ["ntp.example.test"],
     "messages_topics": {"orders": {"keys": ["age:a"], "writers": ["shop"], "readers": []}},
