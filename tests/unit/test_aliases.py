@@ -150,7 +150,7 @@ def test_a_renamed_value_is_held_as_it_was_released(key, old, new, held):
 
 
 def test_errors_about_values_list_the_current_ones():
-    assert "'machine', 'recovery' or 'all'" in refusal(volumes_rotate="both")
+    assert "'machine', 'recovery', 'all' or 'due'" in refusal(volumes_rotate="both")
     assert "'operator' or 'boot'" in refusal(volumes_unlock={"a": 1})
     assert "former name 'rights' are both given" in refusal(access_complete="acls,rights")
 
