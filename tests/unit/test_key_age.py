@@ -223,7 +223,7 @@ def test_a_signing_key(site):
     site.client("payments")
     here = broker(site, messages_topics={"orders": ORDERS})
     assert of_kind("signing", here).outcome is Outcome.HOLDS
-    dates = site.folder / "ca/payments/issued/writer-payments.json"
+    dates = site.folder / "ca/payments/issued/dates-payments.json"
     dates.write_text(dates.read_text().replace(str(today()), str(THEN.date())))
     site.client("payments", "--renew")  # which keeps the key, and so its date
     steps = rotation(of_kind("signing", here))

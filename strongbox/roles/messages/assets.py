@@ -83,19 +83,24 @@ def writer_keys(
     """
     for writer in sorted({name for topic in settings.topics.values() for name in topic.writers}):
         dates = signing_keys.dates(folder, writer)
-        renew = commands.get(writer, f"strongbox client -i INVENTORY {writer}")
+        rotation = (
+            f"delete writer.pem from the bundle, if it is here, then run `{commands[writer]}`"
+            if writer in commands
+            else "for a connector, delete its signing key on every worker and run "
+            "deploys/connectors.py; for an application, issue a new client bundle"
+        )
         for index, public in enumerate(signing_keys.accepted(folder, writer)):
             key_id = signing_keys.key_id(public)
             yield Key(
                 id=key_id,
                 name=f"{'former ' if index else ''}signing key of {writer}",
                 purpose="still accepted by readers" if index else "signs encrypted records",
-                place="writer.pem in the client bundle",
+                place="client bundle" if writer in commands else "with the writer",
                 is_on_host=False,
                 algorithm=Algorithm("ECDSA P-256", "signature"),
                 material="private-key",
                 protection="the application",
                 kind=None if index else KeyKind.SIGNING,
                 created=dates.get(key_id),
-                rotation=f"delete writer.pem from the bundle, if it is here, then run `{renew}`",
+                rotation=rotation,
             )

@@ -66,7 +66,7 @@ def record_date(folder: Path, writer: str, private: bytes, day: datetime.date) -
 
 
 def _dates_path(folder: Path, writer: str) -> Path:
-    return path_of(folder, writer).with_suffix(".json")
+    return folder / f"dates-{writer}.json"
 
 
 def is_recorded(folder: Path, writer: str, private: bytes) -> bool:
