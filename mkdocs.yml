@@ -78,6 +78,7 @@ nav:
       - metrics.md
       - audit.md
       - verify.md
+      - key-inventory.md
       - connect.md
       - other-site.md
   - Migrate:

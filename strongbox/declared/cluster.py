@@ -378,7 +378,7 @@ def _across(cluster: Cluster) -> list[str]:
         problems.append(f"common_cluster differs between hosts ({', '.join(sorted(names))})")
     for role, fields in (
         ("tls", ("store_type", "key_type")),
-        ("evidence", ("dir", "requirements", "accepted")),
+        ("evidence", ("dir", "requirements", "accepted", "cryptoperiod_days", "key_dates")),
     ):
         problems += [
             f"{role}_{field} differs between hosts: set it for all of them"

@@ -49,6 +49,7 @@ def commands(cluster: str, hosts: Sequence[str], settings: Vault) -> str:
         f"vault policy write {operator} - <<'END'",
         path("encrypt", wraps, [whole]),
         *(path("decrypt", item, [whole]) for item in decrypt),
+        f'path "{key}" {{ capabilities = ["read"] }}  # its dates, for deploys/verify.py',
         "END",
     ]
     if hosts:
