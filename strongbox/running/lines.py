@@ -6,6 +6,8 @@ import re
 import textwrap
 from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
 
+from strongbox.running.folding import folded, in_order
+
 # Of the files that change for the same reason; --diff shows them all.
 _SHOWN = 3
 # A command that fails has its reason at the end of what it printed, or says it first.
@@ -36,15 +38,10 @@ def is_step(name: str) -> bool:
     return not name.startswith(_BARRIERS)
 
 
-def in_order(names: Collection[str]) -> list[str]:
-    """kafka2 before kafka10."""
-    return sorted(names, key=lambda name: re.sub(r"\d+", lambda found: found[0].zfill(9), name))
-
-
 def called(names: Collection[str], everyone: Collection[str]) -> str:
     if len(names) > 1 and {*names} == {*everyone}:
         return f"all {len(names)} hosts"
-    return " ".join(in_order(names))
+    return " ".join(folded(names))
 
 
 def step(
@@ -107,7 +104,7 @@ def announced(text: str) -> str:
 def failures(name: str, said: Mapping[str, Sequence[str]]) -> Iterator[str]:
     """Hosts on which a step failed, each with the last words of the command that did."""
     for words, hosts in _alike(said).items():
-        who = " ".join(hosts)
+        who = " ".join(folded(hosts))
         yield f"{who} failed: {name}" if is_step(name) else f"{who} did not continue:"
         first, last = words[:1], words[1:]
         if left := len(last[:-_LAST_WORDS]):
@@ -133,7 +130,8 @@ def ended(said: Mapping[str, Sequence[str]], what: str, changing: bool) -> str:
     for name, why in causes.items():
         hosts.setdefault(why if why in shown else "", []).append(name)
     found = [
-        f"{', '.join(names)} {what}{f' ({why})' if why else ''}" for why, names in hosts.items()
+        f"{', '.join(folded(names))} {what}{f' ({why})' if why else ''}"
+        for why, names in hosts.items()
     ]
     who = ", ".join(found) or f"a host {what}"
     then = "the run ended there" if changing else "nothing was changed"
@@ -159,8 +157,13 @@ def outcome(changed: int, steps: int, hosts: int, verb: str, seconds: float | No
 
 
 def waiting(hosts: Collection[str], condition: str, seconds: float) -> str:
-    who = " ".join(in_order(hosts))
+    who = " ".join(folded(hosts))
     return f"{f'{who}: ' if who else ''}waiting for {condition} ({duration(seconds)})"
+
+
+def position(step: int, steps: int, hosts_left: int) -> str:
+    """How far a run is. A single host that is left is named by the words that follow."""
+    return f"step {step} of {steps}" + (f", {hosts_left} hosts left" if hosts_left > 1 else "")
 
 
 def counted(number: int, thing: str) -> str:

@@ -313,16 +313,22 @@ class Output(BaseStateCallback, logging.Handler):
             if columns() and wants_progress():
                 progress(self._now())
             else:
-                for line in waits.described(self.waits.due(with_work=wants_progress())):
+                due = waits.described(self.waits.due(with_work=wants_progress()))
+                if due and self.running and len(self.waits.left) > 1:
+                    say(self._position())
+                for line in due:
                     say(line)
             stop.wait(timeout=_TICK_S)
+
+    def _position(self) -> str:
+        return lines.position(self.position, len(self._steps()), len(self.waits.left))
 
     def _now(self) -> str:
         since = lines.duration(time.monotonic() - self.step_began)
         waiting = "; ".join(waits.described(self.waits.current()))
         if not self.running:
             return waiting or f"inspecting hosts, {since}"
-        step = f"step {self.position} of {len(self._steps())}"
+        step = self._position()
         name = prints.pretty_op_name(state.op_meta[self.running])
         return f"{step}: {waiting}" if waiting else f"{step}, {since}: {name}"
 

@@ -25,6 +25,8 @@ class Waits(BaseStateCallback):
 
     def __init__(self) -> None:
         self.steps: dict[str, Wait] = {}
+        #: Hosts that have not finished the current step, including those that wait for the pool.
+        self.left: set[str] = set()
         self.calls: list[Wait] = []
         self.reported: dict[Wait, float] = {}
 
@@ -47,6 +49,9 @@ class Waits(BaseStateCallback):
 
         return call
 
+    def operation_start(self, state: Any, operation: str) -> None:  # type: ignore[override]
+        self.left = {host.name for host in state.active_hosts if operation in state.ops[host]}
+
     def operation_host_start(self, state: Any, host: Any, operation: str) -> None:  # type: ignore[override]
         if operation in state.ops[host]:
             name = prints.pretty_op_name(state.op_meta[operation])
@@ -54,6 +59,7 @@ class Waits(BaseStateCallback):
 
     def operation_host_success(self, _state: Any, host: Any, *_: Any) -> None:  # type: ignore[override]
         self.steps.pop(host.name, None)
+        self.left.discard(host.name)
 
     operation_host_error = operation_host_success  # type: ignore[assignment]
 

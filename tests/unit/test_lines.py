@@ -63,7 +63,7 @@ def test_the_end_of_a_run_names_causes_and_remedies():
     said = {f"kafka{number}": [str(number)] for number in range(9)}
     assert lines.ended(said, "failed", False).startswith(
         "kafka0 failed (0), kafka1 failed (1), kafka2 failed (2), "
-        "kafka3, kafka4, kafka5, kafka6, kafka7, kafka8 failed, so nothing was changed"
+        "kafka3..8 failed, so nothing was changed"
     )
     assert lines.ended({"zk1": []}, "failed", True).startswith("zk1 failed, so the run ended")
     key = ["SSH error (StrictPolicy: No host key for 192.0.2.1 found in known_hosts)"]
