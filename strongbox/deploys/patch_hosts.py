@@ -2,7 +2,7 @@
 
 Handles one host at a time, and only when it is safe to stop. A host is rebooted if it does not run
 its newest kernel, or if patch_reboot is set; its volumes are then unlocked again. See `strongbox
-help restarts`.
+help restarts`. With kafka_restart_batch, brokers that share no partition are patched together.
 
 Examples:
     pyinfra INVENTORY deploys/patch_hosts.py
@@ -10,17 +10,21 @@ Examples:
 """
 
 from functools import partial
+from itertools import groupby
 
 from pyinfra import host
 
 from strongbox.deploys import unlock
-from strongbox.roles.common.lifecycle import turn_by_turn
+from strongbox.roles.common.lifecycle import start, turn_by_turn
+from strongbox.roles.common.operations import Commands
+from strongbox.roles.common.rounds import Rounds
 from strongbox.roles.kafka import deploy as kafka
-from strongbox.roles.patches.operations import PatchedHost, patch, patched
+from strongbox.roles.patches.operations import PatchedHost, patch, patched, patched_in_batch
 from strongbox.roles.volumes import deploy as volumes
 from strongbox.roles.volumes.keys.operations import opened_again
+from strongbox.roles.volumes.operations import mounted_volumes
 from strongbox.running.session import begin
-from strongbox.site import in_turn, site, spared
+from strongbox.site import HostSite, in_turn, site, spared
 
 
 def patch_hosts() -> None:
@@ -36,9 +40,33 @@ def patch_hosts() -> None:
         opens=partial(opened_again, here.keys),
     )
     patch(node)
-    for name in turn_by_turn(in_turn(cluster), lambda name: f"{name} is up to date"):
+    order = in_turn(cluster)
+    brokers = [name for name in order if name in here.brokers]
+    rounds = kafka.KAFKA.rounds(here.brokers, brokers, "patch")
+    groups = groupby(order, key=lambda name: rounds if name in here.brokers else None)
+    for batches, names in host.loop(groups):  # type: ignore[no-untyped-call]
+        if batches:
+            _in_batches(batches, here, node)
+        else:
+            _one_at_a_time([*names], here, node)
+
+
+def _one_at_a_time(names: list[str], here: HostSite, node: PatchedHost) -> None:
+    for name in turn_by_turn(names, lambda name: f"{name} is up to date"):
         if host.name == name:
             patched(name=f"Packages on {name}", node=node)
             volumes.unlock(here.volumes)
             if host.name not in here.idle:
                 here.service.life.start_here(here.peers)
+
+
+def _in_batches(rounds: Rounds, here: HostSite, node: PatchedHost) -> None:
+    def resume() -> Commands:
+        if not here.volumes.settings.unencrypted:
+            yield from mounted_volumes._inner(volumes=here.volumes, set_up=False)
+        yield from start._inner(service=here.service.life, hosts=here.peers)
+
+    for step in turn_by_turn(rounds.steps, lambda step: f"{rounds.label(step)} is up to date"):
+        if host.name in here.brokers:
+            name = f"Packages on brokers, {rounds.label(step)}"
+            patched_in_batch(name=name, node=node, rounds=rounds, step=step, resume=resume)

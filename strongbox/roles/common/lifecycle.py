@@ -7,8 +7,9 @@ A role says in its `Lifecycle` what is its own. `turns` says who is next.
 from __future__ import annotations
 
 import time
-from collections.abc import Callable, Collection, Iterable, Iterator, Mapping
+from collections.abc import Callable, Collection, Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, replace
+from functools import partial
 from typing import Any, Generic, TypeVar
 
 import gevent
@@ -17,6 +18,7 @@ from pyinfra.api.command import StringCommand
 from pyinfra.api.exceptions import OperationError
 from pyinfra.api.operation import operation
 
+from strongbox.roles.common.batches import Placement
 from strongbox.roles.common.former import formerly
 from strongbox.roles.common.java_host import RENEWED, JavaHost, stores_digest_command
 from strongbox.roles.common.operations import (
@@ -37,6 +39,7 @@ from strongbox.roles.common.plan import (
     empty_after_all,
 )
 from strongbox.roles.common.readings import Question, ask, recall
+from strongbox.roles.common.rounds import Rounds
 from strongbox.roles.common.service import (
     Service,
     record_stores_command,
@@ -96,6 +99,20 @@ def waits_or_starts(seen: Service, outdated: bool) -> Start:
 
 
 @dataclass(frozen=True)
+class Batching(Generic[Node]):
+    """What a service provides so that several of its hosts can restart at once.
+
+    :param most: the declared size of a batch.
+    :param placement: where replicas are now, or None if that is unknown.
+    :param refuses: why these hosts cannot be stopped together now, or an empty string.
+    """
+
+    most: Callable[[Mapping[str, Node]], int]
+    placement: Callable[[Mapping[str, Node]], Placement | None]
+    refuses: Callable[[Sequence[str], Mapping[str, Node]], str]
+
+
+@dataclass(frozen=True)
 class Lifecycle(Generic[Node, Seen]):
     """What is a service's own, and what is the same for each. ``hosts`` are all that have it, by
     name; a method that gets them and returns nothing is called by every host of the run.
@@ -112,6 +129,7 @@ class Lifecycle(Generic[Node, Seen]):
     :param without_data: the hosts that start after the others, for the operation's name.
     :param fills: what takes the room on that host's disks, and what to do about it.
     :param overfills: why that host's disks would be full before it is in step, if so.
+    :param batching: None for a service whose hosts always restart one at a time.
     """
 
     title: str
@@ -127,6 +145,7 @@ class Lifecycle(Generic[Node, Seen]):
     without_data: str = "the nodes without data"
     fills: Callable[[str, Mapping[str, Node]], str] = lambda *_: ""
     overfills: Callable[[str, Mapping[str, Node]], str] = lambda *_: ""
+    batching: Batching[Node] | None = None
 
     @formerly(**_HOSTS, broker="name", member="name")
     def observe(self, name: str, hosts: Mapping[str, Node], now: bool = False) -> Seen:
@@ -252,8 +271,18 @@ class Lifecycle(Generic[Node, Seen]):
             for name in filter(in_run, hosts)
             if self.outdated(seen[name], hosts[name]) or seen[name].under_way
         ]
-        for turn in turn_by_turn(range(len(outdated)), lambda _: f"{self.title} is ready"):
-            if host.name in outdated:
+        rounds = self.rounds(hosts, outdated, "restart")
+        turns = rounds.steps if rounds else range(len(outdated))
+        for turn in turn_by_turn(turns, lambda _: f"{self.title} is ready"):
+            if host.name in outdated and rounds:
+                restart_in_batch(
+                    name=f"{self.title}: restart {rounds.label(turn)}",
+                    service=self,
+                    hosts=hosts,
+                    rounds=rounds,
+                    step=turn,
+                )
+            elif host.name in outdated:
                 restart(
                     name=f"{self.title}: restart {turn + 1} of {len(outdated)}",
                     service=self,
@@ -262,6 +291,45 @@ class Lifecycle(Generic[Node, Seen]):
                     turn=turn,
                 )
         self.take_over(hosts, stores_due, differs)
+
+    def rounds(self, hosts: Mapping[str, Node], of: Collection[str], work: str) -> Rounds | None:
+        """Return the batches for these hosts, or None if they take their turns one at a time.
+
+        :param work: what the turns are for, as a run may have several kinds.
+        """
+        key = f"{self.title}: batches to {work} {', '.join(sorted(of))}"
+        return once(key, lambda: self._plan_rounds(hosts, of))
+
+    def _plan_rounds(self, hosts: Mapping[str, Node], of: Collection[str]) -> Rounds | None:
+        batching = self.batching
+        if batching is None or len(of) < 2:
+            return None
+        # Even where no partition needs them, clients must find brokers and be able to add topics.
+        most = min(batching.most(hosts), len(hosts) // 2)
+        # Hosts beyond pyinfra's pool would stop after the others, even if those had failed.
+        if most > (parallel := state.config.PARALLEL):
+            logger.warning(
+                f"{self.title}: batches are limited to the {parallel} hosts that pyinfra handles "
+                f"at once: for larger ones, add --parallel {most}"
+            )
+            most = parallel
+        if most < 2:
+            return None
+        if (placement := batching.placement(hosts)) is None:
+            logger.warning(
+                f"{self.title}: one host at a time in this run, as the placement of replicas could "
+                "not be read"
+            )
+            return None
+        seen = self.look(hosts)
+        servers = [Server(name, serves=seen[name].running and not seen[name].silent) for name in of]
+
+        def refuses(batch: Sequence[str]) -> str:
+            condition = f"the other nodes to be in sync before {self.title} is stopped"
+            return patiently(lambda: batching.refuses(batch, hosts), condition=condition)
+
+        rounds = Rounds(servers, most, placement, partial(batching.placement, hosts), refuses)
+        return rounds if len(rounds.planned) < len(of) else None
 
     def order(self, hosts: Mapping[str, Node], of: Collection[str]) -> list[str]:
         """These in their turns, as far as that is known now."""
@@ -386,12 +454,38 @@ def restart(
     if of and service.next(hosts, of, turn) != host.name:
         host.noop("another host restarts in this step")
         return
+    yield from _restart(service, hosts, partial(service.gate, host.name, hosts), has_turn=bool(of))
+
+
+@operation()
+def restart_in_batch(
+    service: Lifecycle[Node, Seen], hosts: Mapping[str, Node], rounds: Rounds, step: int
+) -> Commands:
+    """
+    Restarts this host's service, if it is outdated, together with the others of its batch.
+
+    Refuses, before anything is stopped, if the cluster cannot spare the whole batch.
+
+    + step: of the rounds
+    """
+    if host.name not in rounds.batch(step):
+        host.noop("other hosts restart in this step")
+        return
+    yield from _restart(service, hosts, partial(rounds.gate, step), has_turn=True)
+
+
+def _restart(
+    service: Lifecycle[Node, Seen],
+    hosts: Mapping[str, Node],
+    gate: Callable[[], None],
+    has_turn: bool,
+) -> Commands:
     node = hosts[host.name]
     seen = service.settled(node, lambda seen: service.outdated(seen, node))
     if not service.outdated(seen, node):
         # One that keeps crashing may have done so again since it was left for its turn. One that
         # somebody has stopped meanwhile stays down.
-        may_come = of and state.is_executing and (seen.running or seen.under_way)
+        may_come = has_turn and state.is_executing and (seen.running or seen.under_way)
         step = service.to_start(seen, False) if may_come else Start.NOTHING
         if step is Start.NOTHING:
             host.noop(f"{service.title} runs with the declared configuration")
@@ -404,7 +498,7 @@ def restart(
         return
     # While the run is only planned, others may be down that are started before this one's turn.
     if state.is_executing:
-        service.gate(host.name, hosts)
+        gate()
     changing("its configuration changed")
     yield from service.come_up(node, "restart")
 

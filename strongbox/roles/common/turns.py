@@ -14,13 +14,19 @@ stopped, and ends the run when they cannot.
 
 A run is planned as a whole before it changes anything, and `foretold` says then who will be next
 each time. Once it is carried out, restarts ask `next_turn` again, as who leads may have moved.
+
+Brokers may take their turns in batches (`in_batches`). Rules 3 to 5 then order the batches, and
+`batches` decides who may share one.
 """
 
 from __future__ import annotations
 
 from collections.abc import Iterable, Sequence
 from dataclasses import dataclass, replace
+from itertools import groupby
 from typing import Generic, TypeVar
+
+from strongbox.roles.common.batches import Placement, divide
 
 #: Of a host, or of a host and what of it has a turn of its own.
 Name = TypeVar("Name", str, tuple[str, str])
@@ -70,3 +76,27 @@ def foretold(servers: Iterable[Server[Name]]) -> Sequence[list[Name]]:
 def _after(server: Server[Name]) -> Server[Name]:
     """Once it had its turn."""
     return replace(server, starts=False) if server.starts else replace(server, due=False)
+
+
+def in_batches(servers: Iterable[Server[str]], placement: Placement, most: int) -> list[list[str]]:
+    """Return the turns of the servers that are due, with up to *most* of them in each.
+
+    No batch holds two replicas of a partition. The leader is alone in the last one.
+    """
+    due = (replace(it, leads=it.name == placement.leader) for it in servers if it.due)
+    return [
+        batch
+        for _, alike in groupby(sorted(due, key=_rank), key=lambda it: _rank(it)[:-1])
+        for batch in divide((it.name for it in alike), placement, most)
+    ]
+
+
+def revised(
+    batches: list[list[str]], servers: Iterable[Server[str]], placement: Placement, most: int
+) -> list[list[str]]:
+    """Return the remaining batches: unchanged if the first is still right, else planned again."""
+    left = {name for batch in batches for name in batch}
+    is_leader_early = placement.leader in batches[0] and len(left) > 1
+    if placement.is_independent(batches[0]) and not is_leader_early:
+        return batches
+    return in_batches((it for it in servers if it.name in left), placement, most)

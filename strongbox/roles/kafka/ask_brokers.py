@@ -9,15 +9,20 @@ topic, number, leader (None while it is offline), replicas, in-sync replicas, th
 ``min.insync.replicas`` (None when it has none) and the one in force; or ``problem``, when no broker
 could tell.
 
+If any broker has a rack, ``racks`` lists the ID and rack of each live one. A long answer is
+compressed, see `packed`.
+
 With ``in`` it prints nothing and succeeds once this host's broker says itself that it is in sync in
 all partitions that it has, with ``out`` once a broker says that no partition counts it as in sync.
 """
 
 from __future__ import annotations
 
+import base64
 import json
 import sys
 import time
+import zlib
 from contextlib import suppress
 from typing import Any
 
@@ -35,6 +40,7 @@ from strongbox.roles.common.frames import (
 
 _AT_ONCE = 500
 _PAUSE_S = 0.5
+_PLAIN_BYTES = 64 << 10
 _LOOKS = 10  # all brokers are behind for a moment when another controller becomes the active one
 
 
@@ -70,6 +76,7 @@ def describe(ask: Ask) -> dict[str, Any]:
     """Controller and partitions, as they are printed."""
     known = cluster(ask)
     least = min_isr(ask, sorted({item.topic for item in known.partitions}))
+    racks = [(broker, known.racks.get(broker, "")) for broker in known.brokers]
     return {
         "controller": known.controller if known.controller >= 0 else None,
         "partitions": [
@@ -78,7 +85,16 @@ def describe(ask: Ask) -> dict[str, Any]:
             for item in known.partitions
             if item.topic in least
         ],
+        **({"racks": racks} if known.racks else {}),
     }  # fmt: skip
+
+
+def packed(answer: dict[str, Any]) -> str:
+    """Return the line to print. A long one is compressed, as it could have megabytes."""
+    text = json.dumps(answer)
+    if len(text) <= _PLAIN_BYTES:
+        return text
+    return json.dumps({"zlib": base64.b64encode(zlib.compress(text.encode(), 4)).decode()})
 
 
 def min_isr(ask: Ask, topics: list[str]) -> dict[str, tuple[int | None, int]]:
@@ -128,7 +144,7 @@ def main(question: dict[str, Any], until: str = "") -> None:
     if until:
         sys.exit(not wait(question, until))
     try:
-        print(json.dumps(first_answer(informed(question), describe)))
+        print(packed(first_answer(informed(question), describe)))
     except OSError as error:
         print(json.dumps({"problem": str(error)}))
 

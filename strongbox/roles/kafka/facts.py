@@ -2,9 +2,13 @@
 
 from __future__ import annotations
 
+import base64
 import json
+import zlib
+from collections import defaultdict
 from collections.abc import Mapping, Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, field
+from functools import cached_property
 
 from pyinfra.api.command import StringCommand
 from typing_extensions import override
@@ -67,6 +71,16 @@ class Told:
     partitions: Sequence[Partition] | None
     controller: int | None = None
     problem: str = ""
+    racks: Mapping[int, str] = field(default_factory=dict)
+
+    @cached_property
+    def in_sync_on(self) -> Mapping[int, Sequence[Partition]]:
+        """The partitions that have a broker in their ISR, by its ID."""
+        found: defaultdict[int, list[Partition]] = defaultdict(list)
+        for partition in self.partitions or ():
+            for member in partition.isr:
+                found[member].append(partition)
+        return dict(found)
 
 
 class ClusterState(Fact[Told]):
@@ -81,7 +95,9 @@ class ClusterState(Fact[Told]):
         said = next(filter(None, reversed(lines)), '{"problem": "no answer in time"}')
         try:
             answer = json.loads(said)
-        except ValueError:
+            if "zlib" in answer:
+                answer = json.loads(zlib.decompress(base64.b64decode(answer["zlib"])))
+        except (ValueError, zlib.error):
             answer = {"problem": said[:300]}
         if "problem" in answer:
             return Told(None, problem=answer["problem"])
@@ -89,4 +105,4 @@ class ClusterState(Fact[Told]):
             Partition(topic, number, leader, tuple(replicas), frozenset(isr), *least)
             for topic, number, leader, replicas, isr, *least in answer["partitions"]
         ]
-        return Told(partitions, answer["controller"])
+        return Told(partitions, answer["controller"], racks=dict(answer.get("racks", ())))

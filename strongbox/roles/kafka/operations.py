@@ -8,14 +8,15 @@ from collections.abc import Mapping, Sequence
 from contextlib import suppress
 from pathlib import Path
 
-from pyinfra import host, inventory, state
+from pyinfra import host, inventory, logger, state
 from pyinfra.api.command import QuoteString, StringCommand
 from pyinfra.api.exceptions import OperationError
 from pyinfra.api.operation import operation
 
 from strongbox.roles.common import programs
+from strongbox.roles.common.batches import Placement
 from strongbox.roles.common.former import formerly
-from strongbox.roles.common.lifecycle import Lifecycle
+from strongbox.roles.common.lifecycle import Batching, Lifecycle
 from strongbox.roles.common.operations import (
     Commands,
     Unanswered,
@@ -26,8 +27,9 @@ from strongbox.roles.common.operations import (
 )
 from strongbox.roles.common.secret_source import SecretError
 from strongbox.roles.common.service import UPTIME
+from strongbox.roles.common.text import few
 from strongbox.roles.common.waiting import WaitCommand
-from strongbox.roles.kafka import plan, users
+from strongbox.roles.kafka import placement, plan, users
 from strongbox.roles.kafka.commands import ask_command, question, ready_command, users_command
 from strongbox.roles.kafka.facts import (
     ClusterState,
@@ -42,6 +44,7 @@ from strongbox.roles.kafka.layout import BrokerHost
 Brokers = Mapping[str, BrokerHost]
 _REFILL, _REFILL_S = Path(__file__).with_name("refill.py"), 120
 _GIB = 1 << 30
+_MOST_ASKED = 3  # each of them tries all brokers
 
 
 def in_sync_command(node: BrokerHost) -> str:
@@ -229,6 +232,58 @@ def _controller(brokers: Brokers) -> str | None:
     return next((name for name, it in brokers.items() if it.settings.broker_id == leader), None)
 
 
+def _batch_size(brokers: Brokers) -> int:
+    settings = [node.settings for node in brokers.values()]
+    most = min(item.restart_batch for item in settings)
+    one_at_a_time = {
+        # Without the safety check, a batch would multiply the partitions that are offline at once.
+        "kafka_allow_unsafe_restart": any(item.allow_unsafe_restart for item in settings),
+        # The old cluster's brokers, controllers or ZooKeeper may run on any of these hosts.
+        "kafka_joins": any(item.joins for item in settings),
+    }
+    for setting, is_set in one_at_a_time.items():
+        if is_set and most > 1:
+            logger.warning(f"Kafka: one host at a time in this run, as {setting} is set")
+            return 1
+    return most
+
+
+def _first_report(names: Sequence[str], brokers: Brokers) -> Told:
+    told = Told(None, problem="no broker is running")
+    for name in names[:_MOST_ASKED]:
+        if (told := ask(name, brokers)).partitions is not None:
+            break
+    return told
+
+
+def _placement(brokers: Brokers) -> Placement | None:
+    serving = [name for name, it in KAFKA.look(brokers).items() if it.running and not it.silent]
+    told = _first_report(serving, brokers)
+    if told.partitions is None:
+        return None
+    ids = {name: node.settings.broker_id for name, node in brokers.items()}
+    node = next(iter(brokers.values()))
+    leaders = (name for name in ids if ids[name] == told.controller and not node.kraft)
+    return Placement(
+        placement.neighbours(told.partitions, ids, node.settings.in_sync),
+        racks={name: node.settings.broker_rack for name, node in brokers.items()},
+        leader=next(leaders, None),
+    )
+
+
+def _batch_refused(batch: Sequence[str], brokers: Brokers) -> str:
+    # Other hosts of the batch may be rebooting.
+    told = _first_report([host.name, *(name for name in brokers if name not in batch)], brokers)
+    if told.partitions is None:
+        return (
+            f"{few(batch)}: not restarted, as no broker could report whether this batch is safe to "
+            f"stop: {told.problem}\n"
+            "    Fix the cause and run again: the next run continues with these brokers."
+        )
+    ids = {name: brokers[name].settings.broker_id for name in batch}
+    return placement.batch_refusal(told.partitions, ids, brokers[host.name].settings.in_sync)
+
+
 def as_planned(asked: str | None, brokers: Brokers) -> Told:
     """What brokers say while the run is planned, to the first who asks.
 
@@ -247,8 +302,8 @@ def planned_refusals(names: Sequence[str], asked: str | Told | None, brokers: Br
     """
     # Between two halves of a run that was killed nobody may answer; the gate asks again.
     told = asked if isinstance(asked, Told) else as_planned(asked, brokers)
-    partitions = told.partitions or ()
     for name in names:
+        partitions = told.in_sync_on.get(brokers[name].settings.broker_id, ())
         never = [item for item in _blocked(name, partitions, brokers) if not item.may_pass]
         if never and not brokers[name].settings.allow_unsafe_restart:
             raise OperationError(f"{plan.refusal(never, name)}\n    Nothing was changed.")
@@ -325,6 +380,7 @@ KAFKA: Lifecycle[BrokerHost, SeenBroker] = Lifecycle(
     prepare=_prepare,
     fills=_fills,
     overfills=_overfills,
+    batching=Batching(most=_batch_size, placement=_placement, refuses=_batch_refused),
 )
 # Deploys import these from here.
 come_up, gate, observe, outdated = KAFKA.come_up, KAFKA.gate, KAFKA.observe, KAFKA.outdated

@@ -90,6 +90,11 @@ def _min_isr(partition: Partition, default: int) -> int:
     return partition.min_isr
 
 
+def is_never_safe(partition: Partition, default_min_isr: int) -> bool:
+    """Whether it has too few replicas to spare one, even when all of them are in sync."""
+    return len(set(partition.replicas)) <= max(_min_isr(partition, default_min_isr), 1)
+
+
 def all_serve(partitions: Iterable[Partition], default_min_isr: int) -> bool:
     """Whether each partition can be read and written."""
     return all(

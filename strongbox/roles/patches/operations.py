@@ -5,7 +5,8 @@ from __future__ import annotations
 import time
 from collections.abc import Callable
 from contextlib import suppress
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
+from functools import partial
 from typing import Any
 
 import gevent
@@ -26,6 +27,7 @@ from strongbox.roles.common.operations import (
     system,
 )
 from strongbox.roles.common.readings import Question, ask
+from strongbox.roles.common.rounds import Rounds
 from strongbox.roles.common.text import few
 from strongbox.roles.patches.facts import Updates, UpdatesState
 
@@ -125,6 +127,27 @@ def patched(node: PatchedHost) -> Commands:
     elif now.stale:
         node.gate()
         yield stop
+
+
+@operation()
+def patched_in_batch(
+    node: PatchedHost, rounds: Rounds, step: int, resume: Callable[[], Commands]
+) -> Commands:
+    """
+    Does the same as `patched`, together with the other hosts of the batch.
+
+    Each host resumes its service within this step. A failure on one host ends the run after the
+    step, and must not leave the others down.
+
+    + step: of the rounds
+    + resume: opens the volumes, starts the service and waits until it is ready
+    """
+    if host.name not in rounds.batch(step):
+        host.noop("other hosts are patched in this step")
+        return
+    yield from patched._inner(replace(node, gate=partial(rounds.gate, step)))
+    if state.is_executing:
+        yield from resume()
 
 
 def _reboot(state: Any, host: Any) -> bool:

@@ -1,0 +1,98 @@
+"""Carries out the batches that `turns` has planned, one in each step of a run.
+
+pyinfra fixes a run's steps before it changes anything, but topics can be created and the leader can
+move afterwards. So each batch is compared with the placement again when its step begins, and a few
+spare steps follow the planned ones.
+"""
+
+from __future__ import annotations
+
+import time
+from collections.abc import Callable, Iterable, Sequence
+
+from gevent.lock import RLock
+from pyinfra import state
+from pyinfra.api.exceptions import OperationError
+
+from strongbox.roles.common.batches import Placement
+from strongbox.roles.common.text import few
+from strongbox.roles.common.turns import Server, in_batches, revised
+
+SPARE_STEPS = 2
+#: The hosts of a batch share one safety check, but one that stops later than this repeats it.
+FRESH_S = 5.0
+
+
+class Rounds:
+    """The batches of one service in one run, shared by all hosts.
+
+    :param most: hosts in a batch.
+    :param placement: as it was when the run was planned.
+    :param look: returns the placement now, or None if it is unknown.
+    :param refuses: returns why these hosts cannot be stopped together now, or an empty string.
+    """
+
+    def __init__(
+        self,
+        servers: Iterable[Server[str]],
+        most: int,
+        placement: Placement,
+        look: Callable[[], Placement | None],
+        refuses: Callable[[Sequence[str]], str],
+    ) -> None:
+        self._servers, self._most, self._look, self._refuses = [*servers], most, look, refuses
+        self.planned = in_batches(self._servers, placement, most)
+        self._left = self.planned
+        self._begun: list[list[str]] = []
+        self._passed: dict[int, float] = {}
+        self._refusal = ""
+        self._lock = RLock()
+
+    @property
+    def steps(self) -> range:
+        """The planned steps, the spare ones, and a last one that fails if any host is left."""
+        return range(len(self.planned) + SPARE_STEPS + 1)
+
+    def label(self, step: int) -> str:
+        extra = step + 1 - len(self.planned)
+        return f"extra batch {extra}" if extra > 0 else f"batch {step + 1} of {len(self.planned)}"
+
+    def batch(self, step: int) -> Sequence[str]:
+        """Return the hosts of a step; every host that asks gets the same answer.
+
+        :raises OperationError: in the last step, if hosts have not had their turn.
+        """
+        if not state.is_executing:
+            return self.planned[step] if step < len(self.planned) else ()
+        with self._lock:
+            while len(self._begun) <= step:
+                self._begun.append(self._next())
+        return self._begun[step]
+
+    def _next(self) -> list[str]:
+        if not self._left:
+            return []
+        if len(self._begun) == self.steps[-1]:
+            names = sorted(name for batch in self._left for name in batch)
+            raise OperationError(
+                f"{few(names)}: left out, as replicas or the leader moved during the run, which "
+                "now needs more batches than it planned: run the same command again"
+            )
+        # Where the placement is unknown, the plan stands and the safety check refuses it.
+        if placement := self._look():
+            self._left = revised(self._left, self._servers, placement, self._most)
+        batch, *self._left = self._left
+        return batch
+
+    def gate(self, step: int) -> None:
+        """Check the whole batch. Each of its hosts calls this right before it stops its service.
+
+        :raises OperationError: if the batch cannot be spared; from then on for all its hosts.
+        """
+        with self._lock:
+            is_fresh = step in self._passed and time.monotonic() - self._passed[step] < FRESH_S
+            if not (self._refusal or is_fresh):
+                self._refusal = self._refuses(self.batch(step))
+                self._passed[step] = time.monotonic()
+        if self._refusal:
+            raise OperationError(self._refusal)

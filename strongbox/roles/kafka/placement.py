@@ -1,0 +1,89 @@
+"""Which brokers share partitions, and which partitions share racks. Pure."""
+
+from __future__ import annotations
+
+from collections import defaultdict
+from collections.abc import Iterable, Mapping, Sequence
+
+from strongbox.roles.common.text import few
+from strongbox.roles.kafka import plan
+from strongbox.roles.kafka.plan import Partition
+
+
+def _holders(partition: Partition) -> frozenset[int]:
+    """During a reassignment, Kafka lists both the old and the new replicas."""
+    return partition.isr.union(partition.replicas)
+
+
+def neighbours(
+    partitions: Iterable[Partition], ids: Mapping[str, int], default_min_isr: int
+) -> dict[str, set[str]]:
+    """Return, for each host, the others that must not be in its batch.
+
+    These are the brokers with which it shares a partition. A replica that is out of sync counts, as
+    it may be back in sync by then. A broker with a partition that can never spare it, such as one
+    with a single replica, is in a batch with no other.
+
+    :param ids: the broker ID of each host.
+    """
+    shared: defaultdict[int, set[int]] = defaultdict(set)
+    alone: set[int] = set()
+    for partition in partitions:
+        holders = _holders(partition)
+        for broker in holders:
+            shared[broker] |= holders
+        if plan.is_never_safe(partition, default_min_isr):
+            alone |= holders
+    return {
+        name: {
+            other
+            for other, other_id in ids.items()
+            if other != name and (other_id in shared[own] or own in alone or other_id in alone)
+        }
+        for name, own in ids.items()
+    }
+
+
+def batch_refusal(
+    partitions: Sequence[Partition], batch: Mapping[str, int], default_min_isr: int
+) -> str:
+    """Return why these brokers cannot be down together, or an empty string if they can.
+
+    If no partition has two replicas in the batch, each loses at most one, so the check of a single
+    broker is exact for every member.
+
+    :param batch: the broker ID of each host in it.
+    """
+    ids, names = {*batch.values()}, few([*batch])
+    held = [(item, found) for item in partitions if (found := _holders(item) & ids)]
+    if twice := [item for item, found in held if len(found) > 1]:
+        return (
+            f"{names}: not restarted, as this batch holds several replicas of {few(twice)}, which "
+            "were created or reassigned after it was planned: run the same command again"
+        )
+    of: defaultdict[int, list[Partition]] = defaultdict(list)
+    for item, (broker,) in held:
+        of[broker].append(item)
+    for name, broker in batch.items():
+        if found_blocked := plan.blocked(of[broker], broker, default_min_isr):
+            return (
+                f"{plan.refusal(found_blocked, name)}\n    This holds up its whole batch: {names}"
+            )
+    return ""
+
+
+def sharing_racks(partitions: Iterable[Partition], racks: Mapping[int, str]) -> list[Partition]:
+    """Return the partitions whose replicas are in fewer racks than they could be.
+
+    Sharing is unavoidable with more replicas than racks, but a single rack is never enough. Brokers
+    without a rack count as one more rack, as they do for a reassignment.
+
+    :param racks: of every broker, by ID; an empty string for none.
+    """
+    available = max(2, len({*racks.values()}))
+    return [
+        item
+        for item in partitions
+        if len({racks.get(broker, "") for broker in item.replicas})
+        < min(len(item.replicas), available)
+    ]

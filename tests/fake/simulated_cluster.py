@@ -1,0 +1,139 @@
+"""Gives recorded hosts a state that commands change, kept in a file so that it survives a run.
+
+A deploy calls `install` first. The file, named by SIMULATED, has the keys of `initial`.
+"""
+
+import json
+import os
+import re
+import signal
+from functools import partial
+from pathlib import Path
+
+import gevent
+from pyinfra import inventory, state
+from pyinfra.connectors.util import CommandOutput, OutputLine
+
+from strongbox.roles.common.facts import END
+from strongbox.roles.common.operations import once
+from strongbox.roles.kafka.ask_brokers import packed
+from strongbox.roles.kafka.facts import SeenBroker
+from strongbox.roles.patches import operations as patches
+from strongbox.roles.zookeeper.facts import SeenMember
+from strongbox.site import site
+from tests.answers import answer
+
+STORES = "0" * 64
+
+
+def initial(brokers):
+    """Broker N is in rack N modulo 3, and each partition has one replica in each rack."""
+    racks = [range(first, brokers + 1, 3) for first in (1, 2, 3)]
+    placed = [[a, b, c] for a in racks[0] for b in racks[1] for c in racks[2]]
+    return {
+        "partitions": [["t", number, it, None] for number, it in enumerate(placed)],
+        "controller": None,
+        "outdated": [f"kafka{number}" for number in range(1, brokers + 1)],
+        "down": [],
+        # These run, but are in no ISR.
+        "behind": [],
+        # These never become ready.
+        "broken": [],
+        # Commands that fail: a part of the command, by host.
+        "fails": {},
+        # No broker answers about partitions.
+        "mute": False,
+        "boots": {},
+        # When a host is ready: keys of this state to replace, or "kill" for the run.
+        "after": {},
+        # "ask", or "stop", "reboot" or "ready" and the host, in their order.
+        "events": [],
+    }
+
+
+def install():
+    once("simulated cluster", lambda: _Cluster(Path(os.environ["SIMULATED"])))
+
+
+class _Cluster:
+    def __init__(self, file):
+        self.file, self.now = file, json.loads(file.read_text())
+        patches._AGAIN_S = 0
+        for item in inventory:
+            item.connector.run_shell_command = partial(self.run, item.name)
+
+    def run(self, full_name, command, **_):
+        name, text = full_name.removeprefix("@fake/"), str(command)
+        if (part := self.now["fails"].get(name)) and part in text:
+            return False, CommandOutput([OutputLine("stderr", f"{part} failed")])
+        lines = self.reply(name, site(state.strongbox_cluster, full_name), text)
+        self.file.write_text(json.dumps(self.now))
+        if lines is None:
+            return False, CommandOutput([OutputLine("stderr", f"{name}: did not come back")])
+        return True, CommandOutput([OutputLine("stdout", line) for line in lines])
+
+    def reply(self, name, here, text):
+        now = self.now
+        if "did not come back" in text:
+            return self.wait(name)
+        if found := re.search(r"systemctl (stop|restart) \w+\.service", text):
+            now["events"].append(f"stop {name}")
+            now["down"] = sorted({*now["down"], name})
+            if found[1] == "restart":
+                now["outdated"].remove(name)
+        elif "systemctl reboot" in text:
+            now["events"].append(f"reboot {name}")
+            now["boots"][name] = now["boots"].get(name, 0) + 1
+        elif "boot_id" in text:
+            return [str(now["boots"].get(name, 0))]
+        elif "newer_kernel" in text:
+            return [json.dumps({"packages": ["vim"] if " apt " in text[-80:] else []}), END]
+        elif "broker.broker" in text or "member.member" in text:
+            return answer(self.service(name, here))
+        elif "at_leaders" in text:
+            return [json.dumps({"free": 1, "topics": {}})]
+        elif '"servers"' in text:
+            now["events"].append("ask")
+            return [self.described(), END]
+        elif "StorageTool" in text:
+            return [END]
+        return []
+
+    def wait(self, name):
+        for _ in range(5):  # the other hosts of a batch get their turn, also on a busy machine
+            gevent.sleep(0.04)
+            gevent.idle()
+        now = self.now
+        if name in now["broken"]:
+            return None
+        if (change := now["after"].pop(name, {})) == "kill":
+            self.file.write_text(json.dumps(now))
+            os.kill(os.getpid(), signal.SIGKILL)
+        now["down"].remove(name)
+        now["events"].append(f"ready {name}")
+        now.update(change)
+        return []
+
+    def service(self, name, here):
+        old = {"config": "1" * 64} if name in self.now["outdated"] else {}
+        started = {**here.service.life.started_with(here.running), "stores": STORES} | old
+        shared = {
+            "running": name not in self.now["down"], "enabled": True, "has_data": True,
+            "started_with": started, "stores": STORES,
+        }  # fmt: skip
+        if here.broker:
+            return SeenBroker(**shared)
+        leader = "leader\nzk_synced_followers\t2\nzk_quorum_size\t3\nzk_peer_state\tleading"
+        mode = leader if name == "zk1" else "follower\nzk_peer_state\tfollowing"
+        return SeenMember(**shared, answer=f"Mode: {mode} - broadcast\n")
+
+    def described(self):
+        now = self.now
+        if now["mute"]:
+            return json.dumps({"problem": "timed out"})
+        out, partitions = {*now["down"], *now["behind"]}, []
+        for topic, number, replicas, min_isr in now["partitions"]:
+            isr = [broker for broker in replicas if f"kafka{broker}" not in out]
+            leader = next(iter(isr), None)
+            partitions.append([topic, number, leader, replicas, isr, min_isr, min_isr or 2])
+        return packed({"controller": now["controller"], "partitions": partitions})

@@ -1,0 +1,244 @@
+"""Restarts and patching in batches, on simulated brokers in three racks."""
+
+import json
+import re
+import signal
+
+import pytest
+
+from tests.fake.conftest import ended
+from tests.fake.simulated_cluster import initial
+
+BEGIN = "from tests.fake.simulated_cluster import install\ninstall()\n"
+ROLL = """\
+from pyinfra import host
+from strongbox.roles.kafka import deploy as kafka
+from strongbox.running.session import begin
+from strongbox.site import site
+
+kafka.roll(site(begin(), host.name).brokers, lambda _: False, lambda _: True)
+"""
+PATCH = "from strongbox.deploys import patch_hosts\npatch_hosts()\n"
+REBOOT = ("--data", "patch_reboot=True")
+RACKS = [[1, 4], [2, 5], [3, 6]]
+SINGLY = [[number] for number in range(1, 7)]
+
+
+class Simulated:
+    def __init__(self, inventory, pyinfra, folder):
+        self.inventory, self.pyinfra, self.folder = inventory, pyinfra, folder
+        self.grow(6)
+        inventory.all["kafka_restart_batch"] = 100
+
+    def grow(self, count):
+        first = self.inventory.data("kafka1")
+        self.inventory.groups["brokers"] = [
+            (f"@fake/kafka{number}",
+             first | {"kafka_broker_id": number, "common_hostname": f"kafka{number}.fake.test",
+                      "common_addresses": [f"10.0.5.{number}"]})
+            for number in range(1, count + 1)
+        ]  # fmt: skip
+        self.state = initial(count)
+
+    def run(self, *options, deploy=ROLL):
+        file, path = self.folder / "state.json", self.folder / "deploy.py"
+        file.write_text(json.dumps(self.state | {"events": []}))
+        path.write_text(BEGIN + deploy)
+        variables = {"SIMULATED": str(file)}
+        result = self.pyinfra(self.inventory, str(path), *options, variables=variables)
+        self.state = json.loads(file.read_text())
+        return result
+
+    def rounds(self, prefix="kafka"):
+        """The numbers of the hosts that were down together in the last run, in their order."""
+        found, down = [], set()
+        for event in self.state["events"]:
+            kind, _, name = event.partition(" ")
+            if kind == "stop" and name.startswith(prefix):
+                found += [] if down else [[]]
+                found[-1] = sorted([*found[-1], int(name.removeprefix(prefix))])
+                down.add(name)
+            elif kind == "ready":
+                down.discard(name)
+        return found
+
+    def with_topic(self, replicas, min_isr=None):
+        return [*self.state["partitions"], ["new", 0, replicas, min_isr]]
+
+
+@pytest.fixture
+def cluster(inventory, pyinfra, tmp_path):
+    return Simulated(inventory, pyinfra, tmp_path)
+
+
+def shown(output):
+    """The brokers of each batch that a run lists."""
+    found = re.findall(r"batch \d+(?: of \d+)? \[(.*?)\]", output)
+    return [[*map(int, re.findall(r"\d+", names))] for names in found]
+
+
+def test_twelve_brokers_take_three_rounds_and_one_for_the_leader_as_the_dry_run_shows(cluster):
+    cluster.grow(12)
+    cluster.state["controller"] = 2
+    expected = [[1, 4, 7, 10], [5, 8, 11], [3, 6, 9, 12], [2]]
+    dry = shown(ended(cluster.run("--dry"), 0, "Kafka: restart batch 4 of 4"))
+    assert sorted(dry[:3]) == sorted(expected[:3]) and dry[3:] == expected[3:]
+    assert cluster.rounds() == []
+    assert shown(ended(cluster.run("-y"), 0)) == cluster.rounds() == dry
+    # One query confirms a batch and one checks it, however many brokers it has.
+    assert re.search(r"ready \w+ ask ask( stop \w+){3}", " ".join(cluster.state["events"]))
+    ended(cluster.run("-y"), 0, "nothing changed")
+
+
+def test_by_default_brokers_restart_one_at_a_time(cluster):
+    del cluster.inventory.all["kafka_restart_batch"]
+    output = ended(cluster.run("-y"), 0, "Kafka: restart 6 of 6 [@fake/kafka6]")
+    assert cluster.rounds() == SINGLY
+    assert "batch" not in output.split("\n", 2)[2]
+
+
+def test_wrong_rack_labels_do_not_decide(cluster):
+    for number in range(1, 7):
+        cluster.inventory.data(f"kafka{number}")["kafka_rack"] = "aabbcc"[number - 1]
+    ended(cluster.run("-y"), 0)
+    assert cluster.rounds() == RACKS
+
+
+def test_no_more_than_half_of_the_brokers_stop_even_without_partitions(cluster):
+    cluster.state["partitions"] = []
+    ended(cluster.run("-y"), 0)
+    assert cluster.rounds() == [[1, 2, 3], [4, 5, 6]]
+
+
+def test_a_batch_is_no_larger_than_pyinfras_pool(cluster):
+    cluster.state["partitions"] = []
+    ended(cluster.run("-y", "--parallel", "2"), 0, "add --parallel 3")
+    assert cluster.rounds() == [[1, 2], [3, 4], [5, 6]]
+
+
+def test_without_the_safety_check_there_are_no_batches(cluster):
+    unsafe = ("--data", "kafka_allow_unsafe_restart=True")
+    ended(cluster.run("-y", *unsafe), 0, "one host at a time in this run, as kafka_allow_unsafe")
+    assert cluster.rounds() == SINGLY
+
+
+def test_an_unknown_placement_is_not_an_empty_one(cluster):
+    cluster.state["mute"] = True
+    output = ended(cluster.run("--dry"), 0, "placement of replicas could not be read", "6 of 6")
+    assert shown(output) == []
+
+
+def test_a_topic_with_one_replica_is_refused_before_anything_stops(cluster):
+    cluster.state["partitions"] = cluster.with_topic([6], 1)
+    ended(cluster.run("-y"), 1, "kafka6: not restarted", "new-0", "Nothing was changed")
+    assert cluster.rounds() == []
+
+
+@pytest.mark.parametrize(
+    ("change", "said"),
+    [({"behind": ["kafka1"]}, "holds up its whole batch"), ({"mute": True}, "timed out")],
+)
+def test_a_batch_that_cannot_be_spared_is_not_stopped(cluster, change, said):
+    cluster.state["after"] = {"kafka1": change}
+    ended(cluster.run("-y"), 1, "not restarted", said)
+    assert cluster.rounds() == RACKS[:1]
+
+
+def test_one_broker_that_cannot_be_spared_holds_up_its_batch(cluster):
+    """Only the second of the batch has the topic, whose own min.insync.replicas leaves no room."""
+    cluster.state["partitions"] = cluster.with_topic([4, 2, 3, 99], 3)
+    cluster.state["behind"] = ["kafka99"]
+    ended(cluster.run("-y"), 1, "kafka4: not restarted", "new-0", "min.insync.replicas 3")
+    assert cluster.rounds() == []
+
+
+def test_a_broker_that_is_down_and_left_out_blocks_the_other_racks(cluster):
+    cluster.state["down"] = ["kafka6"]
+    ended(cluster.run("-y", "--limit", "@fake/kafka[1-5]"), 1, "kafka1: not restarted")
+    assert cluster.rounds() == []
+
+
+def test_a_reassignment_that_begins_during_the_run_divides_a_batch(cluster):
+    cluster.state["after"] = {"kafka1": {"partitions": cluster.with_topic([1, 2, 3, 5])}}
+    ended(cluster.run("-y"), 0, "extra batch 1")
+    assert cluster.rounds()[0] == [1, 4]
+    assert sorted(cluster.rounds()[1:]) == [[2], [3, 6], [5]]
+
+
+def test_a_broker_that_becomes_the_leader_during_the_run_is_last(cluster):
+    cluster.state["after"] = {"kafka1": {"controller": 2}}
+    ended(cluster.run("-y"), 0)
+    assert cluster.rounds()[-1] == [2]
+    assert cluster.state["outdated"] == []
+
+
+def test_brokers_for_which_no_step_is_left_fail_the_run_and_are_restarted_by_the_next(cluster):
+    cluster.grow(9)
+    cluster.state["after"] = {"kafka1": {"partitions": cluster.with_topic([2, 3, 5, 6, 8, 9])}}
+    ended(cluster.run("-y"), 1, "left out", "run the same command again")
+    assert len(cluster.state["outdated"]) == 2
+    ended(cluster.run("-y"), 0)
+    assert cluster.state["outdated"] == []
+
+
+def test_a_batch_that_does_not_come_back_stops_the_run(cluster):
+    cluster.state["broken"] = ["kafka2"]
+    ended(cluster.run("-y"), 1, "kafka2 failed", "did not come back")
+    assert cluster.rounds() == RACKS[:2]
+    assert cluster.state["down"] == ["kafka2"]
+
+
+def test_a_run_that_is_killed_within_a_batch_is_finished_by_the_same_command(cluster):
+    cluster.state["after"] = {"kafka2": "kill"}
+    assert cluster.run("-y").returncode == -signal.SIGKILL
+    assert cluster.state["down"] == ["kafka2", "kafka5"]
+    ended(cluster.run("-y"), 0)
+    assert cluster.rounds() == RACKS[2:]
+    assert cluster.state["down"] == cluster.state["outdated"] == []
+
+
+@pytest.fixture
+def current(cluster):
+    cluster.state["outdated"] = []
+    return cluster
+
+
+def test_brokers_reboot_in_batches_after_zookeeper_has_rebooted_one_at_a_time(current):
+    dry = ended(current.run("--dry", *REBOOT, deploy=PATCH), 0, "Packages on @fake/zk1")
+    assert shown(dry) == RACKS
+    assert current.state["boots"] == {}
+    ended(current.run("-y", *REBOOT, deploy=PATCH), 0)
+    assert current.rounds("zk") == [[2], [3], [1]]
+    assert current.rounds() == RACKS
+    events = current.state["events"]
+    assert events.index("ready zk1") < events.index("stop kafka1")
+    assert [*current.state["boots"].values()] == [1] * 9
+    assert current.state["down"] == []
+
+
+def test_by_default_hosts_are_patched_one_at_a_time(current):
+    del current.inventory.all["kafka_restart_batch"]
+    ended(current.run("-y", *REBOOT, deploy=PATCH), 0, "Packages on @fake/kafka6")
+    assert current.rounds() == SINGLY
+
+
+def test_a_host_whose_update_fails_does_not_leave_its_batch_down(current):
+    current.state["fails"] = {"kafka4": "--download-only"}
+    ended(current.run("-y", *REBOOT, deploy=PATCH), 1, "kafka4 failed")
+    assert current.rounds() == [[1]]
+    assert current.state["down"] == []
+
+
+def test_no_host_of_a_batch_reboots_while_another_rack_is_behind(current):
+    current.state["after"] = {"kafka1": {"behind": ["kafka1"]}}
+    ended(current.run("-y", *REBOOT, deploy=PATCH), 1, "holds up its whole batch")
+    assert current.rounds() == RACKS[:1]
+
+
+def test_patching_that_is_killed_within_a_batch_is_finished_by_the_same_command(current):
+    current.state["after"] = {"kafka2": "kill"}
+    assert current.run("-y", *REBOOT, deploy=PATCH).returncode == -signal.SIGKILL
+    assert current.state["down"] == ["kafka2", "kafka5"]
+    ended(current.run("-y", *REBOOT, deploy=PATCH), 0)
+    assert sorted(current.rounds()) == RACKS
+    assert current.state["down"] == []
