@@ -42,6 +42,7 @@ def _host(item: _discover.Found) -> tuple[str, dict[str, object]]:
             "ssh_hostname": item.address,
             "ssh_user": "admin",
             **({identifier: base + item.number} if identifier else {}),
+            **({"kafka_rack": item.zone} if item.role == "broker" else {}),
             "common_cluster": _CLUSTER,
             "common_hostname": item.dns,
             "common_addresses": [item.address],

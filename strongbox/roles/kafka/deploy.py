@@ -41,6 +41,12 @@ def tell_faults(node: BrokerHost) -> None:
     """Called by every host; each fault is told once."""
     for line in (*node.faults, *node.settings.unproven_applications):
         once(line, partial(host.log, line, logger.warning))
+    if (settings := node.settings).rack and settings.rack != settings.broker_rack:
+        host.log(
+            f"kafka_rack is {settings.rack!r}, but broker.rack in kafka_config overrides it with "
+            f"{settings.broker_rack!r}: remove one of the two",
+            logger.warning,
+        )
 
 
 def are_configured(brokers: Brokers) -> bool:

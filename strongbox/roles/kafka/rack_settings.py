@@ -1,0 +1,30 @@
+"""Validation of kafka_rack."""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Mapping
+
+from strongbox.roles.common.text import few
+
+
+def check_rack(value: str) -> str:
+    if not re.fullmatch(r"[A-Za-z0-9._/:-]{0,100}", value):
+        raise ValueError(
+            f"{value[:40]!r} is not a rack name: use up to 100 letters, digits and the characters "
+            ". _ / : -, as in eu-central-1a"
+        )
+    return value
+
+
+def missing_racks(racks: Mapping[str, str]) -> list[str]:
+    """Return the problem if some of these brokers have no rack.
+
+    :param racks: by host; an empty string for none.
+    """
+    if not (without := [name for name, rack in racks.items() if not rack]):
+        return []
+    return [
+        f"{few(without)}: kafka_rack is not set, but other brokers have it, so Kafka could not "
+        "spread replicas over racks: set it on all brokers or on none"
+    ]

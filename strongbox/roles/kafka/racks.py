@@ -1,0 +1,64 @@
+"""The check that the replicas of each partition are spread over racks."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Mapping
+
+from strongbox.roles.common.claims import (
+    Check,
+    CouldNotLook,
+    Judgement,
+    Observed,
+    RoleClaim,
+    counted,
+)
+from strongbox.roles.common.part import Part
+from strongbox.roles.common.text import few
+from strongbox.roles.kafka.facts import Told
+from strongbox.roles.kafka.operations import ask
+from strongbox.roles.kafka.placement import sharing_racks
+
+RACKS = Check(
+    "kafka.racks",
+    "Every broker has a rack, and the replicas of each partition are in as many racks as possible",
+    ("CM-6",),
+)
+
+
+def judge(told: Told, declared: Mapping[int, str]) -> Judgement:
+    """Evaluate the placement by the racks that the brokers report.
+
+    :param declared: the rack of each broker, which stands in for those that are down.
+    """
+    if told.partitions is None:
+        raise CouldNotLook(f"no broker could report the partitions: {told.problem}")
+    racks, wrong = {**declared, **told.racks}, []
+    labels = sorted({*racks.values()} - {""})
+    if without := sorted(broker for broker, rack in racks.items() if not rack):
+        wrong.append(
+            f"the brokers with these IDs run without a rack: {few(without)}: set kafka_rack for "
+            "them, and run deploys/site.py"
+        )
+    if sharing := sharing_racks(told.partitions, racks):
+        first = "" if len(labels) > 1 else "give the brokers at least two racks, then "
+        wrong.append(
+            f"replicas share a rack in {counted(len(sharing), 'partition')} ({few(sharing)}): "
+            f"{first}run deploys/move_partitions.py"
+        )
+    count = len(told.partitions)
+    text = f"{counted(count, 'partition')} on {counted(len(told.racks), 'broker')}"
+    return Judgement(wrong, Observed(len(told.racks), f"{text}, in the racks {few(labels)}"))
+
+
+class Racks(Part):
+    checks = (RACKS,)
+
+    @property
+    def claims(self) -> Iterator[RoleClaim]:
+        # One broker knows all partitions.
+        if not self.here.is_first_broker:
+            return
+        name, brokers = self.here.name, self.here.brokers
+        declared = {it.settings.broker_id: it.settings.broker_rack for it in brokers.values()}
+        if any(declared.values()):
+            yield RoleClaim(RACKS, lambda: judge(ask(name, brokers), declared))
