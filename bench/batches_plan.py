@@ -1,0 +1,54 @@
+"""Plans restart batches for a large cluster, and measures the answer that a host sends for it.
+
+    python -m bench.batches_plan [--brokers 300] [--partitions 100000]
+
+Needs no lab. Each partition has a replica in each of three racks. Prints CPU time in Markdown.
+"""
+
+from __future__ import annotations
+
+import json
+import random
+import time
+
+from bench.figures import options, table
+from strongbox.roles.common.batches import Placement
+from strongbox.roles.common.turns import Server, in_batches
+from strongbox.roles.kafka.ask_brokers import packed
+from strongbox.roles.kafka.facts import ClusterState
+from strongbox.roles.kafka.placement import batch_refusal, neighbours
+
+
+def main() -> None:
+    asked = options(__doc__, brokers=300, partitions=100_000)
+    chance = random.Random(1)
+    ids = {f"kafka{number}": number for number in range(asked.brokers)}
+    partitions = []
+    for number in range(asked.partitions):
+        on = [chance.randrange(rack, asked.brokers, 3) for rack in chance.sample(range(3), 3)]
+        partitions.append([f"payments.events.{number // 50}", number % 50, on[0], on, on, None, 2])
+    answer = {"controller": 0, "partitions": partitions}
+    marks = [("", time.process_time())]
+
+    def done(step: str) -> None:
+        marks.append((step, time.process_time()))
+
+    line = packed(answer)
+    done("Encode the answer, on a broker")
+    found = ClusterState().read([line]).partitions or ()
+    done("Read the answer")
+    placement = Placement(neighbours(found, ids, 2), leader="kafka0")
+    batches = in_batches(map(Server, ids), placement, asked.brokers // 2)
+    done(f"Plan {len(batches)} batches, without rack labels")
+    if refusal := batch_refusal(found, {name: ids[name] for name in batches[0]}, 2):
+        raise SystemExit(refusal)
+    done("Check one batch")
+    rows = [(step, f"{end - marks[at][1]:.1f} s") for at, (step, end) in enumerate(marks[1:])]
+    print(table(("Step", "CPU time"), rows))
+    print(
+        f"\nThe answer has {len(line) / 1e6:.1f} MB, {len(json.dumps(answer)) / 1e6:.1f} as JSON."
+    )
+
+
+if __name__ == "__main__":
+    main()
