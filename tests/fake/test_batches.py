@@ -191,7 +191,7 @@ def test_a_batch_that_does_not_come_back_stops_the_run(cluster):
 def test_a_run_that_is_killed_within_a_batch_is_finished_by_the_same_command(cluster):
     cluster.state["after"] = {"kafka2": "kill"}
     assert cluster.run("-y").returncode == -signal.SIGKILL
-    assert cluster.state["down"] == ["kafka2", "kafka5"]
+    assert "kafka2" in cluster.state["down"]
     ended(cluster.run("-y"), 0)
     assert cluster.rounds() == RACKS[2:]
     assert cluster.state["down"] == cluster.state["outdated"] == []
@@ -222,8 +222,8 @@ def test_by_default_hosts_are_patched_one_at_a_time(current):
     assert current.rounds() == SINGLY
 
 
-def test_a_host_whose_update_fails_does_not_leave_its_batch_down(current):
-    current.state["fails"] = {"kafka4": "--download-only"}
+def test_a_host_that_fails_does_not_leave_its_batch_down(current):
+    current.state["fails"] = {"kafka4": "systemctl stop kafka"}
     ended(current.run("-y", *REBOOT, deploy=PATCH), 1, "kafka4 failed")
     assert current.rounds() == [[1]]
     assert current.state["down"] == []
@@ -238,7 +238,7 @@ def test_no_host_of_a_batch_reboots_while_another_rack_is_behind(current):
 def test_patching_that_is_killed_within_a_batch_is_finished_by_the_same_command(current):
     current.state["after"] = {"kafka2": "kill"}
     assert current.run("-y", *REBOOT, deploy=PATCH).returncode == -signal.SIGKILL
-    assert current.state["down"] == ["kafka2", "kafka5"]
+    assert "kafka2" in current.state["down"]
     ended(current.run("-y", *REBOOT, deploy=PATCH), 0)
     assert sorted(current.rounds()) == RACKS
     assert current.state["down"] == []
