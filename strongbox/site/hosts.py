@@ -47,6 +47,7 @@ from strongbox.roles.kafka.assets import LoginAssets
 from strongbox.roles.kafka.commands import question
 from strongbox.roles.kafka.layout import BrokerHost
 from strongbox.roles.kafka.part import Command
+from strongbox.roles.kafka.racks import Racks
 from strongbox.roles.messages.part import Messages
 from strongbox.roles.metrics.part import Metrics
 from strongbox.roles.patches.part import Patches
@@ -100,7 +101,8 @@ def service_of(node: Node) -> Service:
 PARTS: tuple[type[Part], ...] = (
     Software, Hardening, RunningService, Metadata, RestPort, Volumes, OpensAtBoot, Metrics, Audit,
     Certificates, Messages, Access, Connectors, Patches, Logs, Command, OwnRules,
-    OidcApplications, HybridKeyExchange, CertificateAssets, LoginAssets, SiemAssets, Ssh, KeyAges,
+    OidcApplications, HybridKeyExchange, Racks, CertificateAssets, LoginAssets, SiemAssets, Ssh,
+    KeyAges,
 )  # fmt: skip
 
 

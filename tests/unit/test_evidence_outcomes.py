@@ -83,7 +83,12 @@ def hosts_with_every_check(folder):
     listeners = {"USERS": {"port": 9095, "auth": "scram"}, "STAFF": oidc}
     return [
         hosts(folder, volumes_layout={"main": DISK, "data": EBS}, kafka_listeners=listeners),
-        hosts(folder, ("controllers", "brokers", "connect"), controller_key_exchange="hybrid"),
+        hosts(
+            folder,
+            ("controllers", "brokers", "connect"),
+            controller_key_exchange="hybrid",
+            kafka_rack="a",
+        ),
         hosts(folder, **external),
     ]
 

@@ -32,6 +32,7 @@ class Found:
     instance: str
     address: str
     dns: str
+    zone: str = ""
 
 
 def hosts(cluster: str, instances: Sequence[Instance]) -> list[Found]:
@@ -52,7 +53,7 @@ def hosts(cluster: str, instances: Sequence[Instance]) -> list[Found]:
             )
         else:
             name = f"{_NAMES[role]}{int(number)}"
-            found.append(Found(name, role, int(number), item.id, item.address, item.dns))
+            found.append(Found(name, role, int(number), item.id, item.address, item.dns, item.zone))
     owner: dict[str, str] = {}
     for host in found:
         if host.name in owner:

@@ -28,6 +28,7 @@ from strongbox.roles.common.text import few
 from strongbox.roles.kafka.applications import Application, Applications
 from strongbox.roles.kafka.joined import Joined
 from strongbox.roles.kafka.provider import Domains, Provider
+from strongbox.roles.kafka.rack_settings import check_rack, missing_racks
 from strongbox.roles.kafka.users import User, check_names
 from strongbox.roles.tls import application_proof
 
@@ -382,6 +383,17 @@ class KafkaSettings(ServiceSettings):
         description="Weaker: a rolling restart continues even if it takes partitions below "
         "min.insync.replicas or offline. For one run: --data kafka_allow_unsafe_restart=True.",
     )
+    restart_batch: Annotated[int, Field(ge=1)] = Field(
+        default=1,
+        description="Maximum number of brokers that restart, or are patched, at the same time. A "
+        "batch never holds two replicas of a partition, nor more than half of the brokers. See "
+        "`strongbox help restarts`.",
+    )
+    rack: Annotated[str, AfterValidator(check_rack)] = Field(
+        default="",
+        description="Rack or availability zone of this broker (broker.rack). Set it on all brokers "
+        "or on none. A broker.rack in kafka_config overrides it. See `strongbox help scaling`.",
+    )
     start_timeout_s: Annotated[int, Field(ge=10, le=86_400)] = Field(
         default=300,
         description="Timeout in seconds for a broker to become ready after a start. It is six "
@@ -392,7 +404,7 @@ class KafkaSettings(ServiceSettings):
     ] = Field(
         default={},
         description="Additional broker properties (server.properties) by their Kafka names, such "
-        'as `{"log.retention.hours": 72}`, or broker.rack for rack awareness. Unknown properties, '
+        'as `{"log.retention.hours": 72}`. Unknown properties, '
         "invalid values and properties that strongbox manages are refused.",
     )
 
@@ -481,6 +493,16 @@ class KafkaSettings(ServiceSettings):
     def tls_protocols(self, entrance: Entrance) -> tuple[str, ...]:
         """Return a client listener's TLS versions. TLS 1.2 has no hybrid key exchange."""
         return ("TLSv1.3",) if entrance.hybrid else self.client_tls_protocols
+
+    @property
+    def extra_properties(self) -> dict[str, str]:
+        """kafka_config and the rack. Moving the rack between the two changes no file."""
+        return ({"broker.rack": self.rack} if self.rack else {}) | self.config
+
+    @property
+    def broker_rack(self) -> str:
+        """The rack in force, from either setting; empty if there is none."""
+        return self.extra_properties.get("broker.rack", "")
 
     @property
     def in_sync(self) -> int:
@@ -623,6 +645,7 @@ _CLUSTER_WIDE = (
     "default_replication_factor",
     "min_insync_replicas",
     "joins",
+    "restart_batch",
 )
 
 
@@ -639,6 +662,8 @@ def problems(hosts: Mapping[str, KafkaSettings]) -> list[str]:
         for who in disagreements(hosts, ["ways_in"]).values()
     ]
     found += _advertised_twice(hosts)
+    if any(item.rack for item in hosts.values()):
+        found += missing_racks({name: item.broker_rack for name, item in hosts.items()})
     factor = max((item.default_replication_factor for item in hosts.values()), default=0)
     others = max((len(item.joins.brokers) for item in hosts.values() if item.joins), default=0)
     if hosts and factor > len(hosts) + others:
