@@ -1,0 +1,116 @@
+"""On a real cluster: old CA and host keys are rotated as `keys.age` says, and the CBOM is valid."""
+
+import datetime
+import json
+import re
+import shlex
+
+import pyrage
+import pytest
+
+from strongbox.roles.tls import authority, leaf, new_authority, stores
+from strongbox.roles.tls.authority import Keyring
+from strongbox.roles.tls.leaf import AuthorityName
+from strongbox.roles.tls.passphrase import Passphrase
+from tests.cbom import validated
+from tests.examples import takes_long
+from tests.lab.conftest import INVENTORY, Cluster, lab_beside, said
+from tests.lab.test_rotation import _write
+from tests.lab.test_secrets import assert_none, secrets
+from tests.lab.test_verify import answers, reports, verify
+from tests.unit.tls_support import YEAR, FastAge
+
+pytestmark = takes_long
+THEN = datetime.datetime.now(datetime.UTC) - datetime.timedelta(days=100)
+HOSTS = ("--driver", "nspawn", "--zookeepers", "3", "--brokers", "1")
+
+
+def passphrase(cluster):
+    return Passphrase(cluster.lab.passphrase.read_text().strip())
+
+
+@pytest.fixture(scope="module")
+def aged(ready):
+    """A cluster whose `clients` CA is 100 days old."""
+    made = Cluster(lab_beside("l"), ready=ready)
+    made.resize(*HOSTS)
+    with pytest.MonkeyPatch.context() as patch:
+        patch.setattr(pyrage, "passphrase", FastAge)
+        folder = made.lab.authority_dir
+        new_authority.create(folder, "lab", passphrase(made), THEN, names=[AuthorityName.CLIENTS])
+    made.up(*HOSTS)
+    made.site()
+    succeeds(made, f"strongbox client -i INVENTORY demo --out {made.lab.clients}")
+    yield made
+    made.down()
+
+
+def run(cluster, command):
+    words = shlex.split(command.replace("INVENTORY", INVENTORY))
+    return cluster.python("-m", *words, *(["-y"] if words[0] == "pyinfra" else []))
+
+
+def succeeds(cluster, command):
+    result = run(cluster, command)
+    assert result.returncode == 0, (result.stdout + result.stderr)[-4000:]
+
+
+def cbom(cluster, *options):
+    """Verify, and return the CBOM's components by their references."""
+    _, result = verify(cluster, *options)
+    assert result.returncode == 0, result.stdout[-6000:]
+    text = (max(reports(cluster).iterdir()) / "cbom.json").read_text()
+    assert_none(text, secrets(cluster), "cbom.json")
+    found = validated(text)
+    assert "properties" not in found["metadata"], "the inventory has gaps"
+    return {item["bom-ref"]: item for item in found["components"]}
+
+
+def test_the_cbom_changes_with_a_listener_s_suites_and_with_nothing_else(aged):
+    pids, before = aged.pids(), cbom(aged)
+    assert aged.pids() == pids
+    names = {item["name"] for item in before.values()}
+    assert names >= {"CA clients g1", "certificate internal", "SSH", "SSH host key", "x25519"}
+    ports = {ref.partition("/tls-")[2]: it for ref, it in before.items() if "/tls-" in ref}
+    assert ports.keys() >= {"1.3-zk1:2182", "1.3-zk1:3888", "1.3-kafka1:9093", "1.3-kafka1:9100"}
+    for port in ports.values():
+        assert port["properties"] == [{"name": "strongbox:key-exchange", "value": "classical"}]
+        assert port["cryptoProperties"]["protocolProperties"]["cipherSuites"]
+
+    only_13 = ("--data", 'kafka_client_tls_protocols=["TLSv1.3"]')
+    aged.site(*only_13)
+    after = cbom(aged, *only_13)
+    changed = {ref for ref in {*before, *after} if before.get(ref) != after.get(ref)}
+    assert changed == {"protocol/tls-1.2-kafka1:9094"}
+
+
+def old_keys(cluster):
+    """Return the findings of `keys.age`."""
+    periods = json.dumps({"certificate": 90, "ca": 90})
+    report, _ = verify(cluster, "--data", f"evidence_cryptoperiod_days={periods}")
+    assert "keys.age" not in {check for check, _ in answers(report, "could not tell")}
+    found = answers(report, "finding")
+    return sorted(line for host in cluster.hosts for line in found.get(("keys.age", host), ()))
+
+
+def command_in(finding):
+    return re.search(r"pyinfra INVENTORY \S+\.py(?: --data \w+=\w+)*", finding)[0]
+
+
+def test_a_ca_and_a_host_certificate_are_rotated_by_the_printed_commands(aged):
+    ca = authority.load(aged.lab.authority_dir, "lab").generations[AuthorityName.CLIENTS][-1]
+    spec = leaf.broker_client_listener("lab", "kafka1.lab.test", [aged.address("kafka1")])
+    old = leaf.issue(spec, ca.certificate, Keyring(lambda: passphrase(aged)).key(ca), YEAR, THEN)
+    _write(aged, "kafka1", "/srv/strongbox/kafka/tls/client.pem", stores.pem_keystore(old))
+    pids = aged.pids()
+
+    of_ca, of_host = old_keys(aged)
+    assert of_ca.startswith("CA clients g1 was created on ")
+    assert of_host.startswith("certificate client was created on ")
+    succeeds(aged, command_in(of_host))
+    waiting = said(run(aged, command_in(of_ca)))
+    (of_ca,) = old_keys(aged)  # the old CA is trusted until its clients are renewed
+    succeeds(aged, re.search(r"strongbox client -i \S+ --renew demo", waiting)[0])
+    succeeds(aged, command_in(of_ca))
+    assert old_keys(aged) == []
+    assert aged.pids() == pids
