@@ -18,6 +18,7 @@ from strongbox.roles.common.errors import OperatorError
 from strongbox.roles.custody import recovery
 from strongbox.roles.custody.records import Records
 from strongbox.roles.custody.settings import CustodySettings
+from strongbox.roles.volumes.assets import luks_keys
 from strongbox.roles.volumes.files import VolumeKeys, VolumesHost
 from strongbox.roles.volumes.host.disk import HEAD, Looked
 from strongbox.roles.volumes.host.look import volumes as look_at_disks
@@ -45,6 +46,7 @@ from tests.machine.local_keys import (
 )
 from tests.machine.test_released_data import RELEASED, released
 from tests.unit import custody_support
+from tests.unit.test_key_age import judged
 
 __all__ = ["released"]
 pytestmark = pytest.mark.skipif(os.geteuid() != 0, reason="loop devices need root")
@@ -756,8 +758,15 @@ def test_stored_volumes_open_and_rotate(released, disk, pinned):
         host.as_released()
     assert len(host.site()) == (not pinned)
     assert host.pin.read_text() == (FORMAT_5 / host.pin.name).read_text()
+
+    def ages():
+        return {it.kind: judged([it]).evidence[0] for it in luks_keys(keys, look(local, keys))}
+
+    assert ["is of unknown age" in it for it in ages().values()] == [True] * 3
     old = [host.key(purpose) for purpose in Purpose]
+    assert all(opens(host.device, key) for key in old)
     host.site(BOTH)
+    assert [kind for kind, it in ages().items() if "is of unknown age" in it] == ["volume"]
     assert not any(opens(host.device, key) for key in old)
     assert host.findings() == []
     assert base64.b64encode(host.key(Purpose.VOLUME)).decode() not in host.pin.read_text()

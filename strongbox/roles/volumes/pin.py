@@ -21,7 +21,7 @@ from typing import Any
 
 from strongbox.roles.volumes.token import KeysSeen, Purpose, Token, seen
 
-#: Has one pin for each volume, ``UUID.json``.
+#: Has one pin for each volume, ``UUID.json``, and the dates of its keys, ``UUID.dates``.
 PIN_DIR = "/etc/strongbox/luks"
 #: Lists the volumes that were set up on a host. Releases with pins add ``pinned MAPPING``.
 DECLARED = "/etc/strongbox/volumes"
@@ -70,7 +70,7 @@ class Pin:
     :param adopted: digest of the header with its key material when it was adopted.
     :param reencrypted: a re-encryption has removed the recovery key's keyslot, which is not back.
     :param created: the day (UTC) on which each key was generated, by `Pinned.identity` or by the
-        digest of a volume key. An adopted key has none.
+        digest of a volume key. An adopted key has none. Hosts store these beside the pin.
     """
 
     volume_key: str = ""
@@ -83,7 +83,10 @@ class Pin:
     created: Mapping[str, str] = field(default_factory=dict)
 
     def to_json(self) -> str:
-        return json.dumps({"format": _PIN_FORMAT, **asdict(self)}, sort_keys=True)
+        data = {"format": _PIN_FORMAT, **asdict(self)}
+        if not self.created:
+            del data["created"]
+        return json.dumps(data, sort_keys=True)
 
     @classmethod
     def from_json(cls, text: str) -> Pin:
