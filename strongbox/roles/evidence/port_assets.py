@@ -8,9 +8,9 @@ from typing import Any
 from pydantic import BaseModel, ValidationError
 
 from strongbox.roles.common.assets import Algorithm, KeyExchange, Listing, Protocol
+from strongbox.roles.common.client_hello import HYBRID_GROUPS
 from strongbox.roles.common.listener import Listener
 from strongbox.roles.evidence.model import Expected
-from strongbox.roles.evidence.probes.suites import HYBRID_GROUPS
 
 _PURPOSES = {"quorum": "ZooKeeper quorum", "zookeeper": "ZooKeeper clients", "https": "HTTPS"}
 

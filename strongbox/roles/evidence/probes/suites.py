@@ -6,18 +6,27 @@ refuses. No handshake is completed, so neither a certificate nor a recent OpenSS
 
 For each port, ``versions`` has ``suites`` and ``groups`` by the version's name. Groups are listed
 for TLS 1.3 only. A port that cannot be enumerated has ``absent`` or ``error`` instead.
+
+A port with S suites and G groups of TLS 1.3 takes S + G + 3 connections, and each older version
+two more than it has suites. Only the port's own host asks, so the total grows linearly.
 """
 
 from __future__ import annotations
 
 import json
+import socket
 import struct
 import sys
 from collections.abc import Callable, Iterable
 from concurrent.futures import ThreadPoolExecutor
 from typing import Any, NamedTuple
 
-from strongbox.roles.evidence.probes.ask import _WEAK, Absent, _connect, _is_refusal, greeting
+from strongbox.roles.common.client_hello import (
+    ALL_GROUPS,
+    CLASSICAL_GROUPS,
+    greeting,
+    read_tls_record,
+)
 
 # Numbers and names: https://www.iana.org/assignments/tls-parameters.
 SUITES_13 = {
@@ -27,7 +36,6 @@ SUITES_13 = {
     0x1304: "TLS_AES_128_CCM_SHA256",
     0x1305: "TLS_AES_128_CCM_8_SHA256",
 }
-#: Those of `_WEAK` are offered too, and listed by their numbers.
 SUITES_12 = {
     0xC02B: "TLS_ECDHE_ECDSA_WITH_AES_128_GCM_SHA256",
     0xC02C: "TLS_ECDHE_ECDSA_WITH_AES_256_GCM_SHA384",
@@ -38,18 +46,48 @@ SUITES_12 = {
     0x009E: "TLS_DHE_RSA_WITH_AES_128_GCM_SHA256",
     0x009F: "TLS_DHE_RSA_WITH_AES_256_GCM_SHA384",
     0xCCAA: "TLS_DHE_RSA_WITH_CHACHA20_POLY1305_SHA256",
+    # Without forward secrecy or without authenticated encryption.
+    0xC008: "TLS_ECDHE_ECDSA_WITH_3DES_EDE_CBC_SHA",
+    0xC009: "TLS_ECDHE_ECDSA_WITH_AES_128_CBC_SHA",
+    0xC00A: "TLS_ECDHE_ECDSA_WITH_AES_256_CBC_SHA",
+    0xC012: "TLS_ECDHE_RSA_WITH_3DES_EDE_CBC_SHA",
+    0xC013: "TLS_ECDHE_RSA_WITH_AES_128_CBC_SHA",
+    0xC014: "TLS_ECDHE_RSA_WITH_AES_256_CBC_SHA",
+    0xC023: "TLS_ECDHE_ECDSA_WITH_AES_128_CBC_SHA256",
+    0xC024: "TLS_ECDHE_ECDSA_WITH_AES_256_CBC_SHA384",
+    0xC027: "TLS_ECDHE_RSA_WITH_AES_128_CBC_SHA256",
+    0xC028: "TLS_ECDHE_RSA_WITH_AES_256_CBC_SHA384",
+    0x0013: "TLS_DHE_DSS_WITH_3DES_EDE_CBC_SHA",
+    0x0016: "TLS_DHE_RSA_WITH_3DES_EDE_CBC_SHA",
+    0x0032: "TLS_DHE_DSS_WITH_AES_128_CBC_SHA",
+    0x0033: "TLS_DHE_RSA_WITH_AES_128_CBC_SHA",
+    0x0038: "TLS_DHE_DSS_WITH_AES_256_CBC_SHA",
+    0x0039: "TLS_DHE_RSA_WITH_AES_256_CBC_SHA",
+    0x0040: "TLS_DHE_DSS_WITH_AES_128_CBC_SHA256",
+    0x0067: "TLS_DHE_RSA_WITH_AES_128_CBC_SHA256",
+    0x006A: "TLS_DHE_DSS_WITH_AES_256_CBC_SHA256",
+    0x006B: "TLS_DHE_RSA_WITH_AES_256_CBC_SHA256",
+    0x0005: "TLS_RSA_WITH_RC4_128_SHA",
+    0x000A: "TLS_RSA_WITH_3DES_EDE_CBC_SHA",
+    0x002F: "TLS_RSA_WITH_AES_128_CBC_SHA",
+    0x0035: "TLS_RSA_WITH_AES_256_CBC_SHA",
+    0x003C: "TLS_RSA_WITH_AES_128_CBC_SHA256",
+    0x003D: "TLS_RSA_WITH_AES_256_CBC_SHA256",
+    0x009C: "TLS_RSA_WITH_AES_128_GCM_SHA256",
+    0x009D: "TLS_RSA_WITH_AES_256_GCM_SHA384",
+    0xC004: "TLS_ECDH_ECDSA_WITH_AES_128_CBC_SHA",
+    0xC005: "TLS_ECDH_ECDSA_WITH_AES_256_CBC_SHA",
+    0xC00E: "TLS_ECDH_RSA_WITH_AES_128_CBC_SHA",
+    0xC00F: "TLS_ECDH_RSA_WITH_AES_256_CBC_SHA",
+    0xC025: "TLS_ECDH_ECDSA_WITH_AES_128_CBC_SHA256",
+    0xC026: "TLS_ECDH_ECDSA_WITH_AES_256_CBC_SHA384",
+    0xC029: "TLS_ECDH_RSA_WITH_AES_128_CBC_SHA256",
+    0xC02A: "TLS_ECDH_RSA_WITH_AES_256_CBC_SHA384",
+    0xC02D: "TLS_ECDH_ECDSA_WITH_AES_128_GCM_SHA256",
+    0xC02E: "TLS_ECDH_ECDSA_WITH_AES_256_GCM_SHA384",
+    0xC031: "TLS_ECDH_RSA_WITH_AES_128_GCM_SHA256",
+    0xC032: "TLS_ECDH_RSA_WITH_AES_256_GCM_SHA384",
 }
-HYBRID_GROUPS = {
-    0x11EC: "X25519MLKEM768",
-    0x11EB: "SecP256r1MLKEM768",
-    0x11ED: "SecP384r1MLKEM1024",
-}
-CLASSICAL_GROUPS = {
-    0x001D: "x25519", 0x0017: "secp256r1", 0x0018: "secp384r1", 0x0019: "secp521r1",
-    0x001E: "x448", 0x001F: "brainpoolP256r1tls13", 0x0020: "brainpoolP384r1tls13",
-    0x0021: "brainpoolP512r1tls13", 0x0100: "ffdhe2048", 0x0101: "ffdhe3072",
-    0x0102: "ffdhe4096", 0x0103: "ffdhe6144", 0x0104: "ffdhe8192",
-}  # fmt: skip
 _OLDER_VERSIONS = {0x0303: "1.2", 0x0302: "1.1", 0x0301: "1.0"}
 # signature_algorithms_cert, so that a chain of an external CA is no reason for a refusal.
 _ANY_CHAIN = (
@@ -58,6 +96,13 @@ _ANY_CHAIN = (
 )
 # supported_versions, and an empty key_share: the server names the group it wants (RFC 8446, 4.2.8).
 _TLS_13 = ((43, b"\2\3\4"), (51, b"\0\0"))
+_ALERT = b"\x15"
+# A member of a ZooKeeper quorum takes one connection after the other.
+_TIMEOUT_S, _QUORUM_TIMEOUT_S = 20.0, 60.0
+
+
+class AbsentError(OSError):
+    """No connection could be made."""
 
 
 class ServerHello(NamedTuple):
@@ -66,29 +111,45 @@ class ServerHello(NamedTuple):
     group: int
 
 
-def server_hello(target: dict[str, Any], hello: bytes) -> ServerHello | None:
-    """Return the server's choices, or None if it refuses.
+class Port:
+    def __init__(self, target: dict[str, Any]) -> None:
+        self.name: str = target["name"]
+        self._address = (target["name"], target["port"])
+        self._timeout = _QUORUM_TIMEOUT_S if target["protocol"] == "quorum" else _TIMEOUT_S
+        self._last_accepted = b""
 
-    :raises OSError, ValueError: if it does neither.
-    """
-    record = b""
-    try:
-        with _connect(target) as raw:
-            raw.sendall(hello)
-            while len(record) < 5 + int.from_bytes(record[3:5], "big"):
-                if not (some := raw.recv(4096)):
-                    break
-                record += some
-    except OSError as error:
-        if _is_refusal(error):
+    def server_hello(self, hello: bytes) -> ServerHello | None:
+        """Return the server's choices, or None if it refuses.
+
+        A server also closes without an alert when it is at a connection limit or is stopping. That
+        counts as a refusal only if it happens twice, around a ClientHello that is still accepted.
+
+        :raises OSError, ValueError: if it does neither.
+        """
+        if not (record := self._exchange(hello)):
+            if self._last_accepted and self._exchange(self._last_accepted)[:1] in (b"", _ALERT):
+                raise ValueError("it stopped answering: check its connection limits and run again")
+            record = self._exchange(hello)
+        if record[:1] in (b"", _ALERT):
             return None
-        raise
-    if record[:1] in (b"", b"\x15"):
-        return None
-    try:
-        return _parse_hello(record)
-    except (IndexError, struct.error):
-        raise ValueError("its ServerHello is truncated") from None
+        self._last_accepted = hello
+        try:
+            return _parse_hello(record)
+        except (IndexError, struct.error):
+            raise ValueError("its ServerHello is truncated") from None
+
+    def _exchange(self, hello: bytes) -> bytes:
+        """Return the first record of the response; empty if the server closes without one."""
+        try:
+            connection = socket.create_connection(self._address, self._timeout)
+        except OSError as error:
+            raise AbsentError(error.strerror or str(error)) from None
+        with connection:
+            try:
+                connection.sendall(hello)
+                return read_tls_record(connection)
+            except ConnectionError:
+                return b""
 
 
 def _parse_hello(record: bytes) -> ServerHello:
@@ -117,12 +178,12 @@ def _accepted(offers: Iterable[int], choose: Callable[[tuple[int, ...]], int | N
     return sorted(chosen)
 
 
-def _of_tls_13(target: dict[str, Any]) -> dict[str, list[str]]:
-    names = {**HYBRID_GROUPS, **CLASSICAL_GROUPS}
+def _of_tls_13(port: Port) -> dict[str, list[str]]:
+    names = ALL_GROUPS
 
     def offer(suites: Iterable[int], groups: Iterable[int]) -> ServerHello | None:
-        hello = greeting(0x0303, (*suites,), target["name"], (*groups,), (*_TLS_13, _ANY_CHAIN))
-        return server_hello(target, hello)
+        hello = greeting(0x0303, (*suites,), port.name, (*groups,), (*_TLS_13, _ANY_CHAIN))
+        return port.server_hello(hello)
 
     suites = _accepted(SUITES_13, lambda some: it.suite if (it := offer(some, names)) else None)
     groups = _accepted(
@@ -133,13 +194,13 @@ def _of_tls_13(target: dict[str, Any]) -> dict[str, list[str]]:
     return {"suites": [SUITES_13[it] for it in suites], "groups": [names[it] for it in groups]}
 
 
-def _of_older_versions(target: dict[str, Any]) -> dict[str, dict[str, list[str]]]:
+def _of_older_versions(port: Port) -> dict[str, dict[str, list[str]]]:
     """A server answers with its newest version up to the offered one, so that one is tried next."""
-    every = (*SUITES_12, *_WEAK)
+    every = (*SUITES_12,)
 
     def offer(version: int, suites: tuple[int, ...]) -> ServerHello | None:
-        hello = greeting(version, suites, target["name"], (*CLASSICAL_GROUPS,), (_ANY_CHAIN,))
-        return server_hello(target, hello)
+        hello = greeting(version, suites, port.name, (*CLASSICAL_GROUPS,), (_ANY_CHAIN,))
+        return port.server_hello(hello)
 
     def suites_of(version: int) -> list[int]:
         return _accepted(
@@ -151,16 +212,17 @@ def _of_older_versions(target: dict[str, Any]) -> dict[str, dict[str, list[str]]
     while newest in _OLDER_VERSIONS and (first := offer(newest, every)):
         if first.version > newest or first.version not in _OLDER_VERSIONS:
             raise ValueError(f"it answers with the version 0x{first.version:04X}")
-        names = [SUITES_12.get(it, f"0x{it:04X}") for it in suites_of(first.version)]
+        names = [SUITES_12[it] for it in suites_of(first.version)]
         found[_OLDER_VERSIONS[first.version]] = {"suites": names, "groups": []}
         newest = first.version - 1
     return found
 
 
 def enumerate_port(target: dict[str, Any]) -> dict[str, Any]:
+    port = Port(target)
     try:
-        versions = {"1.3": _of_tls_13(target), **_of_older_versions(target)}
-    except Absent as error:
+        versions = {"1.3": _of_tls_13(port), **_of_older_versions(port)}
+    except AbsentError as error:
         return {"absent": str(error)}
     except (OSError, ValueError) as error:
         return {"error": str(error)[:200]}
