@@ -14,7 +14,6 @@ from strongbox.roles.common.assets import Algorithm, Asset, Certificate, Key, Pr
 from strongbox.roles.evidence.inventory import Inventory
 from strongbox.roles.evidence.probes.suites import SUITES_12, SUITES_13
 
-FILE = "cbom.json"
 Json = dict[str, Any]
 _SUITE_NUMBERS = {name: number for number, name in {**SUITES_12, **SUITES_13}.items()}
 _PROPERTIES = {

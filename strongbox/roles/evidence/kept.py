@@ -15,7 +15,7 @@ from pydantic import TypeAdapter, ValidationError
 
 from strongbox.roles.evidence.model import Outcome
 
-SUMS = "SHA256SUMS"
+SUMS, CBOM = "SHA256SUMS", "cbom.json"
 
 
 @dataclass(frozen=True)
@@ -111,11 +111,9 @@ def _read(folder: Path) -> Kept:
     """:raises ValueError: with the reason why it cannot be relied on."""
     data = (folder / "report.json").read_bytes()
     digest = hashlib.sha256(data).hexdigest()
-    if f"{digest}  report.json" not in (folder / SUMS).read_text().splitlines():
-        raise ValueError(
-            f"report.json was modified: it does not match {SUMS}; restore the report's folder from "
-            "your archive"
-        )
+    sums = (folder / SUMS).read_text().splitlines()
+    if f"{digest}  report.json" not in sums:
+        raise _modified("report.json", SUMS)
     try:
         found = _REPORT.validate_json(data)
     except ValidationError as error:
@@ -130,8 +128,28 @@ def _read(folder: Path) -> Kept:
             "report.json is not a valid report: its time has no time zone; restore the report's "
             "folder from your archive, or move it away"
         )
-    names_left_out = "left_out" in json.loads(data)
-    return replace(found, folder=folder.name, sha256=digest, names_left_out=names_left_out)
+    raw = json.loads(data)
+    _check_other_files(folder, sums, raw.get("cbom_sha256"))
+    return replace(found, folder=folder.name, sha256=digest, names_left_out="left_out" in raw)
+
+
+def _check_other_files(folder: Path, sums: Sequence[str], cbom_sha256: object) -> None:
+    """The page may be missing: it only shows what report.json has."""
+    listed = {name: digest for digest, _, name in (line.partition("  ") for line in sums)}
+    for name in ("report.html", CBOM):
+        path = folder / name
+        actual = hashlib.sha256(path.read_bytes()).hexdigest() if path.exists() else None
+        if name in listed and actual != listed[name] and (actual or name == CBOM):
+            raise _modified(name, SUMS)
+        if name == CBOM and actual and cbom_sha256 not in (None, actual):
+            raise _modified(name, "report.json")
+
+
+def _modified(name: str, source: str) -> ValueError:
+    return ValueError(
+        f"{name} was modified: it does not match {source}; restore the report's folder from your "
+        "archive"
+    )
 
 
 def latest(place: Path, host: str, claim: str) -> Sequence[str]:
@@ -149,7 +167,7 @@ def latest(place: Path, host: str, claim: str) -> Sequence[str]:
 
 
 def first_listed(place: Path) -> dict[str, datetime.date]:
-    """Return since when reports list each undated key. Every report carries this forward."""
+    """Return `key_age.FirstListed` of the newest valid report. Each one carries it forward."""
     for folder in sorted(place.glob("[!.]*/"), reverse=True):
         with suppress(OSError, ValueError, KeyError, TypeError, AttributeError):
             data = (folder / "report.json").read_bytes()

@@ -21,10 +21,10 @@ from strongbox.roles.common import files
 from strongbox.roles.common.assets import Listing
 from strongbox.roles.common.claims import counted
 from strongbox.roles.common.plan import PathState
-from strongbox.roles.evidence import cbom
+from strongbox.roles.evidence.cbom import as_cbom
 from strongbox.roles.evidence.inventory import Inventory
 from strongbox.roles.evidence.judge import CLEAN, COULD_NOT_TELL, verdict
-from strongbox.roles.evidence.kept import SUMS
+from strongbox.roles.evidence.kept import CBOM, SUMS
 from strongbox.roles.evidence.key_age import FirstListed
 from strongbox.roles.evidence.model import (
     Answer,
@@ -315,6 +315,10 @@ class Report:
     def holding(self) -> int:
         return self.count(Outcome.HOLDS)
 
+    @cached_property
+    def cbom(self) -> bytes:
+        return as_cbom(self.inventory, self.cluster, self.time, self.strongbox).encode()
+
     def as_json(self) -> str:
         return json.dumps(
             {
@@ -345,6 +349,7 @@ class Report:
                     for item, outcome in zip(items, self.outcomes(items), strict=True)
                 ],
                 "inventory": self.inventory.as_data(),
+                "cbom_sha256": hashlib.sha256(self.cbom).hexdigest(),
                 "files": [
                     {"path": path, "sha256": digest, "hosts": hosts}
                     for (path, digest), hosts in self.manifest.items()
@@ -451,9 +456,8 @@ def write(report: Report, folder: str) -> Path:
     data = report.as_json().encode()
     digest = hashlib.sha256(data).hexdigest()
     html = report.as_html(digest).encode()
-    bom = cbom.as_cbom(report.inventory, report.cluster, report.time, report.strongbox).encode()
     sums = ""
-    for name, content in {"report.json": data, "report.html": html, cbom.FILE: bom}.items():
+    for name, content in {"report.json": data, "report.html": html, CBOM: report.cbom}.items():
         files.write(new / name, content)
         sums += f"{hashlib.sha256(content).hexdigest()}  {name}\n"
     files.write(new / SUMS, sums.encode())
