@@ -10,7 +10,7 @@ Example:
 
 from pyinfra import host
 
-from strongbox.roles.common.operations import once
+from strongbox.roles.common.operations import in_run, once
 from strongbox.roles.common.readings import expect
 from strongbox.roles.common.session import begin_looking
 from strongbox.roles.evidence import deploy
@@ -23,5 +23,6 @@ def verify() -> None:
     unreachable = begin_looking()
     present = cluster(unreachable.keys())
     expect(*site(present, host.name).questions)
-    declared = once("declared evidence", lambda: evidence(present))
+    skipped = {*unreachable, *(name for name in present.nodes if not in_run(name))}
+    declared = once("declared evidence", lambda: evidence(present, skipped))
     deploy.verify(present.name, declared, unreachable, present.evidence_dir)

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import datetime
 import re
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Collection, Iterator, Mapping, Sequence
 from contextlib import suppress
 from functools import partial
 
@@ -51,13 +51,17 @@ def claims() -> list[Check]:
     return sorted(found, key=lambda check: check.id)
 
 
-def evidence(cluster: Cluster) -> dict[str, Expected]:
+def evidence(cluster: Cluster, uninspected: Collection[str] = ()) -> dict[str, Expected]:
     """By the inventory's names, without controllers that are not needed yet.
 
+    :param uninspected: hosts that are down or left out.
     :raises SettingsError: when an archive or its digest cannot be found.
     """
     issuers = _issuers(cluster.shared)
     idle = site(cluster, next(iter(cluster.nodes))).idle
+    inspected = [it for it in (*cluster.brokers, *cluster.nodes) if it not in {*uninspected, *idle}]
+    for name in cluster.nodes:
+        site(cluster, name).lists_cluster_assets = name in inspected[:1]
     return {
         name: _declared(cluster, node, issuers)
         for name, node in cluster.nodes.items()

@@ -281,10 +281,20 @@ class HostSite:
         """Its roles' entries in the cryptographic inventory."""
         return sum((collect(partial(getattr, part, "assets")) for part in self.parts), Listing())
 
-    @property
+    @cached_property
     def lists_cluster_assets(self) -> bool:
-        """Whether this is the one host whose roles also list what belongs to no host."""
+        """Whether this is the one host whose roles also list what belongs to no host.
+
+        `site.evidence` sets it on another host if a verification cannot inspect the first broker.
+        """
         return self.name == next(iter(self.cluster.brokers or self.cluster.nodes))
+
+    @property
+    def connector_secrets(self) -> dict[str, str]:
+        """The directory of each connector's secrets on the workers."""
+        first = next(iter(connectors.workers(self.cluster).values()), None)
+        names = self.cluster.run_by_workers
+        return {name: f"{first.secrets}/{name}" for name in names} if first else {}
 
     @property
     def cryptoperiods(self) -> Cryptoperiods:
@@ -367,6 +377,9 @@ class _Site:
     @cached_property
     def volumes(self) -> dict[str, VolumesHost]:
         periods = self.cluster.shared.evidence.cryptoperiods
+        if periods.dates:
+            reports = Path(self.cluster.evidence_dir) / self.cluster.name
+            periods = periods.without_refuted(kept.first_listed(reports))
         hosts = self.each(parts.volumes).items()
         return {name: replace(host, cryptoperiods=periods) for name, host in hosts}
 

@@ -71,10 +71,7 @@ class ApplicationMessages:
         if self.writes:
             key = former / SIGNING_KEY
             found[SIGNING_KEY] = key.read_bytes() if key.exists() else signing_keys.new()
-            record_signing_key(issuer, self.name, found[SIGNING_KEY])
-            if not key.exists():
-                today = cryptoperiods.today()
-                signing_keys.record_date(self._record, self.name, found[SIGNING_KEY], today)
+            record_signing_key(issuer, self.name, found[SIGNING_KEY], is_new=not key.exists())
         return found | {MESSAGES: self.properties(place)}
 
     def properties(self, place: str) -> bytes:
@@ -121,11 +118,17 @@ class ApplicationMessages:
         }
 
 
-def record_signing_key(issuer: Issuer, writer: str, private: bytes) -> None:
-    """Sign a writer's public key in the manifest, then add it to those that readers accept."""
+def record_signing_key(issuer: Issuer, writer: str, private: bytes, is_new: bool = False) -> None:
+    """Sign a writer's public key in the manifest, then add it to those that readers accept.
+
+    :param is_new: this run has generated the key, so its date is known.
+    """
     entry = manifest.writer_entry(writer, signing_keys.public_key(writer, private))
     issuer.sign(AuthorityName.CLIENTS, entry)
-    signing_keys.record(issuer.authorities.folder / identities.FOLDER, writer, private)
+    folder = issuer.authorities.folder / identities.FOLDER
+    signing_keys.record(folder, writer, private)
+    if is_new:
+        signing_keys.record_date(folder, writer, private, cryptoperiods.today())
 
 
 def other_use(cluster: Cluster, key: str) -> str:

@@ -3,10 +3,11 @@
 from __future__ import annotations
 
 from collections.abc import Iterator
+from dataclasses import replace
 
 from strongbox.roles.audit import files
 from strongbox.roles.audit.part import Audit
-from strongbox.roles.common.assets import Asset, Protocol
+from strongbox.roles.common.assets import Asset, KeyKind, Protocol
 from strongbox.roles.common.part import Part
 from strongbox.roles.tls.assets import certificate_asset
 
@@ -27,7 +28,13 @@ class SiemAssets(Part):
         )
         if settings.identity:  # otherwise its certificate is in one of the host's keystores
             host = self.here.part(Audit).host
-            yield certificate_asset(
+            asset = certificate_asset(
                 files.company_certificate(host), "SIEM client certificate", "mTLS to the SIEM",
                 files.company_identity(host), self.here.file_protection,
             )  # fmt: skip
+            rotation = (
+                "put a new key and certificate into the file that audit_identity names, then run "
+                "`pyinfra INVENTORY deploys/site.py`"
+            )
+            # It is read from the operator's file, not from the host's copy.
+            yield replace(asset, is_observed=False, kind=KeyKind.CERTIFICATE, rotation=rotation)

@@ -8,7 +8,7 @@ from __future__ import annotations
 
 import datetime
 import hashlib
-from collections.abc import Callable, Iterable
+from collections.abc import Callable, Iterable, Iterator
 from dataclasses import dataclass
 from enum import StrEnum
 
@@ -83,6 +83,7 @@ class Key(Asset):
     :param created: the day (UTC) of the key material, where that was recorded.
     :param date_error: why its key service gave no date. The id of such a key survives rotations,
         so neither a declared date nor an earlier report can tell its age.
+    :param date_file: the unsigned file from which *created* comes, if it does.
     :param rotation: the command or steps that replace it.
     """
 
@@ -93,7 +94,13 @@ class Key(Asset):
     kind: KeyKind | None = None
     created: datetime.date | None = None
     date_error: str = ""
+    date_file: str = ""
     rotation: str = ""
+
+    @property
+    def has_editable_date(self) -> bool:
+        """Whether an edit could make it look newer, which only earlier reports can disprove."""
+        return not self.date_error and (self.created is None or bool(self.date_file))
 
 
 @dataclass(frozen=True, kw_only=True)
@@ -145,6 +152,21 @@ def collect(source: Callable[[], Iterable[Asset]]) -> Listing:
         gap = f"some keys could not be listed ({type(error).__name__}: {error})"
         return Listing(tuple(assets), (gap[:300],))
     return Listing(tuple(assets))
+
+
+def all_of(*sources: Iterable[Asset]) -> Iterator[Asset]:
+    """Chain generators so that one that fails does not hide the keys of the others.
+
+    :raises CouldNotLook: at the end, with the reasons of all that failed.
+    """
+    reasons = []
+    for source in sources:
+        try:
+            yield from source
+        except CouldNotLook as error:
+            reasons.append(str(error))
+    if reasons:
+        raise CouldNotLook("; ".join(reasons))
 
 
 def short_id(kind: str, identity: str) -> str:

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import datetime
 from collections.abc import Mapping
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 
 from strongbox.roles.common.assets import Key
 
@@ -40,6 +40,11 @@ class Cryptoperiods:
     def created(self, key: Key) -> datetime.date | None:
         """Return the recorded date, or else the declared one."""
         return key.created or (None if key.date_error else self.dates.get(key.id))
+
+    def without_refuted(self, first_listed: Mapping[str, datetime.date]) -> Cryptoperiods:
+        """Drop each declared date that is later than the first report that listed its key."""
+        dates = {key: day for key, day in self.dates.items() if day <= first_listed.get(key, day)}
+        return replace(self, dates=dates)
 
     def last_day(self, key: Key) -> datetime.date | None:
         """Return the last day of the key's cryptoperiod, if it has one and its age is known."""

@@ -25,9 +25,12 @@ def wrapping_keys(settings: CustodySettings, ask: bool) -> tuple[Key, ...]:
 
 
 def _age(settings: CustodySettings, use: Use) -> Iterator[Key]:
-    then = "run `pyinfra INVENTORY deploys/rotate_volume_keys.py --data volumes_rotate=all`"
+    then = (
+        "run `pyinfra INVENTORY deploys/rotate_volume_keys.py --data volumes_rotate=all` with "
+        "both the old and the new identity in custody_identity_file"
+    )
     for recipient in settings.recipients:
-        yield age_key(use, recipient, "custody_recipients", f"{then} with both identities")
+        yield age_key(use, recipient, "custody_recipients", then)
 
 
 def _kms(settings: CustodySettings, use: Use) -> Iterator[Key]:

@@ -92,7 +92,7 @@ class Inventory:
         undated = {
             key.id: today
             for key, _ in entries
-            if isinstance(key, Key) and key.kind and not (key.created or key.date_error)
+            if isinstance(key, Key) and key.kind and key.has_editable_date
         }
         return Inventory(today, [*entries], gaps, periods, {**undated, **first_listed})
 
@@ -155,6 +155,8 @@ class Inventory:
                     add("Key exchange", what)
                 elif asset.key_exchange is KeyExchange.OFFERS_HYBRID:
                     add("Key exchange, if the client does not choose hybrid", what)
+                elif asset.key_exchange is None:
+                    add("Key exchange, not known to be hybrid", what)
             elif isinstance(asset, Key) and asset.algorithm.is_classical_public_key:
                 if asset.algorithm.primitive != "signature":
                     add(f"Key wrapping with {asset.algorithm.name}", asset.name)
@@ -176,6 +178,7 @@ class Inventory:
         asset = entry.asset
         data = {"type": type(asset).__name__.lower(), "host": entry.host, **asdict(asset)}
         del data["is_on_host"]
+        data.pop("date_file", None)
         data["observed"] = data.pop("is_observed")
         if isinstance(asset, Key):
             data["declared_date"] = None if asset.created else self.periods.created(asset)

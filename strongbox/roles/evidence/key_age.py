@@ -15,7 +15,7 @@ from strongbox.roles.common.cryptoperiods import (
 )
 
 KEY_AGE = Check("keys.age", "No key is older than the cryptoperiod of its kind", ("PCI 3.7.4",))
-#: For each key without a recorded date, by its id: the day of the first report that listed it.
+#: For each key with `Key.has_editable_date`, by its id: the day of the first report that listed it.
 FirstListed = Mapping[str, datetime.date]
 
 
@@ -28,7 +28,7 @@ def check_ages(
     ages: dict[str, list[int]] = {}
     for key in filter(periods.limit, keys):
         created = periods.created(key)
-        listed = None if key.created or key.date_error else first_listed.get(key.id)
+        listed = first_listed.get(key.id) if key.has_editable_date else None
         if problem := _problem(key, created, listed, periods.limit(key), today):
             wrong.append(f"{key.name} {problem}")
         elif key.date_error:
@@ -62,8 +62,9 @@ def _problem(
         is_old = listed and (today - listed).days > limit
         return f"has been in reports since {listed}, {exceeded}" if is_old else ""
     if listed and created > listed:
+        source = key.date_file if key.created else DATES_SETTING
         return (
-            f"is dated {created} in {DATES_SETTING}, but the report of {listed} already lists it: "
+            f"is dated {created} in {source}, but the report of {listed} already lists it: "
             f"correct the date of {key.id}"
         )
     if is_in_future(created, today):

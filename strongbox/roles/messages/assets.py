@@ -2,9 +2,10 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Iterator, Mapping
 from functools import cache, partial
 from pathlib import Path
+from urllib.parse import urlsplit
 
 from strongbox.roles.common.assets import AES_256_GCM, Algorithm, Key, KeyKind
 from strongbox.roles.common.text import few
@@ -15,6 +16,7 @@ from strongbox.roles.custody.vault.client import VaultClient
 from strongbox.roles.custody.vault.settings import token
 from strongbox.roles.messages import signing_keys
 from strongbox.roles.messages.settings import MessagesSettings
+from strongbox.roles.tls.client_bundle import SIGNING_KEY
 
 _TOKEN_FILE = "~/.vault-token"  # noqa: S105
 
@@ -53,7 +55,7 @@ def _of_key(
         yield kms_key(use, name, settings.aws_endpoint)
     elif scheme == "vault":
         path = f"{settings.vault_namespace.strip('/')}/{name}".lstrip("/")
-        yield vault_key(use, path, settings.vault_address, client)
+        yield vault_key(use, path, _vault_address(settings), client)
     else:
         then = (
             "update each application with `strongbox messages settings -i INVENTORY NAME`; its "
@@ -63,9 +65,15 @@ def _of_key(
             yield age_key(use, recipient, "messages_age_recipients", then)
 
 
+def _vault_address(settings: MessagesSettings) -> str:
+    """Return the address without a user name and password, which a report must not show."""
+    url = urlsplit(settings.vault_address)
+    return url._replace(netloc=url.netloc.rpartition("@")[2]).geturl().rstrip("/")
+
+
 def _vault_client(settings: MessagesSettings, custody: CustodySettings) -> VaultClient:
     """The applications' token is not on this machine, so the operator's own login is used."""
-    address = settings.vault_address.rstrip("/")
+    address = _vault_address(settings)
     if address == custody.vault_address.rstrip("/"):
         return custody.vault_client()
     login = partial(token, _TOKEN_FILE, "write a token to that file")
@@ -74,33 +82,42 @@ def _vault_client(settings: MessagesSettings, custody: CustodySettings) -> Vault
 
 
 def writer_keys(
-    settings: MessagesSettings, folder: Path, commands: dict[str, str]
+    settings: MessagesSettings,
+    folder: Path,
+    commands: Mapping[str, str],
+    connectors: Mapping[str, str],
 ) -> Iterator[Key]:
     """List the signing keys that readers accept. A writer signs with its newest one.
 
     :param folder: ``issued`` in the CA directory.
     :param commands: by writer, the command that renews its bundle.
+    :param connectors: by connector, the directory of its secrets on the workers.
     """
     for writer in sorted({name for topic in settings.topics.values() for name in topic.writers}):
         dates = signing_keys.dates(folder, writer)
-        rotation = (
-            f"delete writer.pem from the bundle, if it is here, then run `{commands[writer]}`"
-            if writer in commands
-            else "for a connector, delete its signing key on every worker and run "
-            "deploys/connectors.py; for an application, issue a new client bundle"
-        )
+        command = commands.get(writer, f"strongbox client -i INVENTORY {writer}")
+        place = "client bundle"
+        rotation = f"delete {SIGNING_KEY} from the bundle, if it is here, then run `{command}`"
+        if writer in connectors:
+            place = "the connector's secrets on the workers"
+            rotation = (
+                f"as root on every worker, run `rm -f {connectors[writer]}/*/{SIGNING_KEY}`, then "
+                "run `pyinfra INVENTORY deploys/connectors.py`. Readers refuse its new records "
+                "until they have new settings: see `strongbox help key-inventory`"
+            )
         for index, public in enumerate(signing_keys.accepted(folder, writer)):
             key_id = signing_keys.key_id(public)
             yield Key(
                 id=key_id,
                 name=f"{'former ' if index else ''}signing key of {writer}",
                 purpose="still accepted by readers" if index else "signs encrypted records",
-                place="client bundle" if writer in commands else "with the writer",
+                place=place,
                 is_on_host=False,
                 algorithm=Algorithm("ECDSA P-256", "signature"),
                 material="private-key",
-                protection="the application",
+                protection="file permissions" if writer in connectors else "the application",
                 kind=None if index else KeyKind.SIGNING,
                 created=dates.get(key_id),
+                date_file=str(signing_keys.dates_path(folder, writer)),
                 rotation=rotation,
             )

@@ -42,7 +42,8 @@ class Messages(Part):
         yield from message_keys(cluster.messages, self.here.node.custody, ask)
         folder = cluster.authority_folder
         commands = {item.principal: item.command for item in identities.load(folder)}
-        yield from writer_keys(cluster.messages, folder / identities.FOLDER, commands)
+        issued = folder / identities.FOLDER
+        yield from writer_keys(cluster.messages, issued, commands, self.here.connector_secrets)
 
     def _check(self) -> Judgement:
         cluster = self.here.cluster

@@ -52,7 +52,7 @@ def key_id(public: str) -> str:
 def dates(folder: Path, writer: str) -> dict[str, datetime.date]:
     """Return when each of a writer's keys was created, by `key_id`, as far as it was recorded."""
     try:
-        found = json.loads(_dates_path(folder, writer).read_bytes())
+        found = json.loads(dates_path(folder, writer).read_bytes())
         return {key: datetime.date.fromisoformat(day) for key, day in found.items()}
     except (OSError, ValueError, TypeError, AttributeError):
         return {}  # the keys are then of unknown age
@@ -62,10 +62,10 @@ def record_date(folder: Path, writer: str, private: bytes, day: datetime.date) -
     """Record the date of a key that `new` has just returned."""
     known = {**dates(folder, writer), key_id(public_key(writer, private)): day}
     text = json.dumps(known, indent=1, default=str)
-    files.write(_dates_path(folder, writer), f"{text}\n".encode(), 0o644)
+    files.write(dates_path(folder, writer), f"{text}\n".encode(), 0o644)
 
 
-def _dates_path(folder: Path, writer: str) -> Path:
+def dates_path(folder: Path, writer: str) -> Path:
     return folder / f"dates-{writer}.json"
 
 

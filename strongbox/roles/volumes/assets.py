@@ -1,13 +1,14 @@
 """The keys of a LUKS volume, for the inventory and for ``volumes_rotate=due``. Pure.
 
-Their dates are in the pin, not in the header: whoever can write to the disk cannot make a key look
-new, and headers keep their format.
+Their dates are kept with the pin, not in the header: whoever can write to the disk cannot make a
+key look new, and headers keep their format.
 """
 
 from __future__ import annotations
 
 import datetime
 from collections.abc import Iterator
+from dataclasses import replace
 
 from strongbox.roles.common.assets import (
     AES_256_GCM,
@@ -54,8 +55,11 @@ def luks_keys(volume: VolumeKeys, header: Header) -> Iterator[Key]:
         rotation="pyinfra INVENTORY deploys/reencrypt_volumes.py --data "
         f"volumes_reencrypt_confirm={volume.name}",
     )
-    for token in filter(None, map(header.keys.current, Purpose)):
-        yield _keyslot_key(volume, header, pin, token)
+    for purpose in Purpose:
+        for index, token in enumerate(header.keys.bound(purpose)):
+            key = _keyslot_key(volume, header, pin, token)
+            # After an interrupted rotation the former key still opens the volume.
+            yield replace(key, name=f"former {key.name}") if index else key
     for slot in sorted(header.keys.unknown):
         if header.metadata["keyslots"][str(slot)]["type"] != "reencrypt":
             yield Key(
@@ -85,7 +89,10 @@ def due_purposes(
 ) -> frozenset[Purpose]:
     """Return which of the volume's keyslot keys are due for rotation."""
     try:
-        due = {key.kind for key in luks_keys(volume, header) if periods.is_due(key, today)}
+        pin = _authentic_pin(volume, header)
+        current = filter(None, map(header.keys.current, Purpose))
+        keys = [_keyslot_key(volume, header, pin, token) for token in current]
+        due = {key.kind for key in keys if periods.is_due(key, today)}
     except CouldNotLook:  # the rotation refuses this header, or pins it without dates
         due = {kind for kind in _KINDS.values() if kind in periods.days}
     return frozenset(purpose for purpose, kind in _KINDS.items() if kind in due)

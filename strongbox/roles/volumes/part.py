@@ -7,7 +7,7 @@ from dataclasses import replace
 from functools import cached_property, partial
 from typing import Any
 
-from strongbox.roles.common.assets import Asset, KeyKind
+from strongbox.roles.common.assets import Asset, KeyKind, all_of
 from strongbox.roles.common.claims import Check, CouldNotLook, RoleClaim, switched_off
 from strongbox.roles.common.part import Part
 from strongbox.roles.common.plan import ManagedDirectory, ManagedFile
@@ -89,16 +89,19 @@ class Volumes(Part):
         name, host, periods = self.here.name, self.here.volumes, self.here.cryptoperiods.days
         if host.volumes:
             yield from wrapping_keys(self.here.node.custody, KeyKind.WRAPPING in periods)
-        for volume, header in observe(name, host).items():
-            yield from assets.luks_keys(volume, header)
-            yield assets.backup_key(volume)
-        if not evidence.ebs_volumes(host):
-            return
-        use = Use("EBS key", "wraps EBS's data keys", KeyKind.EBS, KeyKind.EBS in periods)
-        for ebs_volume, arn in evidence.recorded_ebs_keys(name, host).items():
-            if not ARN.fullmatch(arn):
-                raise CouldNotLook(f"no KMS key is recorded for {ebs_volume}: run deploys/ebs.py")
-            yield shared_kms_key(use, arn)
+        headers = observe(name, host)
+        yield from map(assets.backup_key, headers)
+        recorded = evidence.recorded_ebs_keys(name, host) if evidence.ebs_volumes(host) else {}
+        yield from all_of(
+            *(assets.luks_keys(volume, header) for volume, header in headers.items()),
+            *(_ebs_key(volume, arn, KeyKind.EBS in periods) for volume, arn in recorded.items()),
+        )
+
+
+def _ebs_key(ebs_volume: str, arn: str, ask: bool) -> Iterator[Asset]:
+    if not ARN.fullmatch(arn):
+        raise CouldNotLook(f"no KMS key is recorded for {ebs_volume}: run deploys/ebs.py")
+    yield shared_kms_key(Use("EBS key", "wraps EBS's data keys", KeyKind.EBS, ask), arn)
 
 
 class OpensAtBoot(Part):
