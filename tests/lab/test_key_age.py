@@ -14,7 +14,7 @@ from strongbox.roles.tls.leaf import AuthorityName
 from strongbox.roles.tls.passphrase import Passphrase
 from tests.cbom import validated
 from tests.examples import takes_long
-from tests.lab.conftest import INVENTORY, Cluster, lab_beside, said
+from tests.lab.conftest import INVENTORY, Cluster, lab_beside, provisioned, said
 from tests.lab.test_rotation import _write
 from tests.lab.test_secrets import assert_none, secrets
 from tests.lab.test_verify import answers, reports, verify
@@ -38,11 +38,7 @@ def aged(ready):
         patch.setattr(pyrage, "passphrase", FastAge)
         folder = made.lab.authority_dir
         new_authority.create(folder, "lab", passphrase(made), THEN, names=[AuthorityName.CLIENTS])
-    made.up(*HOSTS)
-    made.site()
-    succeeds(made, f"strongbox client -i INVENTORY demo --out {made.lab.clients}")
-    yield made
-    made.down()
+    yield from provisioned(made.lab, ready, *HOSTS)
 
 
 def run(cluster, command):
@@ -57,13 +53,11 @@ def succeeds(cluster, command):
 
 def cbom(cluster, *options):
     """Verify, and return the CBOM's components by their references."""
-    _, result = verify(cluster, *options)
-    assert result.returncode == 0, result.stdout[-6000:]
+    report, _ = verify(cluster, *options)
+    assert report["inventory"]["gaps"] == []
     text = (max(reports(cluster).iterdir()) / "cbom.json").read_text()
     assert_none(text, secrets(cluster), "cbom.json")
-    found = validated(text)
-    assert "properties" not in found["metadata"], "the inventory has gaps"
-    return {item["bom-ref"]: item for item in found["components"]}
+    return {item["bom-ref"]: item for item in validated(text)["components"]}
 
 
 def test_the_cbom_changes_with_a_listener_s_suites_and_with_nothing_else(aged):
@@ -110,7 +104,8 @@ def test_a_ca_and_a_host_certificate_are_rotated_by_the_printed_commands(aged):
     succeeds(aged, command_in(of_host))
     waiting = said(run(aged, command_in(of_ca)))
     (of_ca,) = old_keys(aged)  # the old CA is trusted until its clients are renewed
-    succeeds(aged, re.search(r"strongbox client -i \S+ --renew demo", waiting)[0])
+    for command in {*re.findall(r"strongbox client -i \S+ --renew (?:--operator )?\w+", waiting)}:
+        succeeds(aged, command)
     succeeds(aged, command_in(of_ca))
     assert old_keys(aged) == []
     assert aged.pids() == pids

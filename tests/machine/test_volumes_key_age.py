@@ -1,25 +1,40 @@
 """Cryptoperiods of LUKS keys, with real cryptsetup on a loop device and the printed commands."""
 
+import ast
 import datetime
 import json
 import os
+import re
+import time
 from dataclasses import replace
+from types import SimpleNamespace
 
 import pytest
 
 from strongbox.roles.common.cryptoperiods import today
+from strongbox.roles.custody.assets import wrapping_keys
+from strongbox.roles.custody.records import Records
+from strongbox.roles.custody.settings import CustodySettings
 from strongbox.roles.evidence.model import Outcome
 from strongbox.roles.volumes.assets import luks_keys
 from strongbox.roles.volumes.keys.reencrypt import Reencryption
 from strongbox.roles.volumes.pin import Pin
 from strongbox.roles.volumes.token import Purpose
+from tests.cbom import validated
 from tests.examples import takes_long
+from tests.fake.conftest import ended, forked_run
 from tests.fake.conftest import ready as ready
 from tests.machine.disks import etc_of
 from tests.machine.local_keys import cryptsetup, metadata, opens
 from tests.machine.test_volumes_key_deploys import VOLUME
 from tests.machine.test_volumes_key_deploys import controller as controller
-from tests.unit.test_key_age import judged, rotation
+from tests.machine.test_volumes_tampering import FORMAT_5
+from tests.unit.conftest import platform as platform
+from tests.unit.custody_support import kmip_settings
+from tests.unit.test_evidence_ask import identities as identities
+from tests.unit.test_evidence_ask import listener
+from tests.unit.test_inventory import AES_128, AES_256, server
+from tests.unit.test_key_age import THEN, judged, rotation
 
 pytestmark = [takes_long, pytest.mark.skipif(os.geteuid() != 0, reason="loop devices need root")]
 DUE = ("deploys/rotate_volume_keys.py", "--data", "volumes_rotate=due")
@@ -34,12 +49,17 @@ def outcome(controller, kind):
     return judged([keys(controller)[kind]])
 
 
+def pin_path(volume):
+    return etc_of(volume.device) / f"luks/{volume.keys.uuid}.json"
+
+
 def backdate(controller, kind):
-    path = etc_of(controller.volume.device) / f"luks/{controller.volume.keys.uuid}.json"
+    path = pin_path(controller.volume)
     pin = Pin.from_json(path.read_text())
     purpose = {"machine": Purpose.VOLUME, "recovery": Purpose.RECOVERY}.get(kind)
     identity = pin.of(purpose)[-1].identity if purpose else pin.volume_key
-    path.write_text(replace(pin, created={**pin.created, identity: LONG_AGO}).to_json())
+    dates = path.with_suffix(".dates")
+    dates.write_text(json.dumps(json.loads(dates.read_text()) | {identity: LONG_AGO}))
 
 
 def test_keyslot_keys(controller):
@@ -91,3 +111,128 @@ def test_the_volume_key_and_a_restored_header(controller):
     assert outcome(controller, "volume").outcome is Outcome.HOLDS
     new = keys(controller)
     assert [kind for kind in old if old[kind] != new[kind]] == ["volume"]
+
+
+def test_dates_stay_out_of_the_pin_and_damaged_ones_close_no_volume(controller):
+    """A host's boot program may be of an earlier version, which refuses a pin with other fields."""
+    path = pin_path(controller.volume)
+    controller.pyinfra(controller.complete)
+    assert keys(controller)["recovery"].created == today()
+    (stored,) = FORMAT_5.iterdir()
+    assert json.loads(path.read_text()).keys() == json.loads(stored.read_text()).keys()
+    for damaged in ("", "[]", json.dumps({Pin.from_json(path.read_text()).volume_key: 7})):
+        path.with_suffix(".dates").write_text(damaged)
+        assert [key.created for key in keys(controller).values()] == [None] * 3
+    assert "done:" not in controller.pyinfra(controller.complete)
+
+
+def settings_of(controller):
+    return ast.literal_eval(controller.inventory.read_text().partition(" = ")[2])[0][1]
+
+
+def declare(controller, **settings):
+    data = {name: it for name, it in (settings_of(controller) | settings).items() if it is not None}
+    controller.inventory.write_text(f"zookeepers = [('@local', {data!r})]\n")
+
+
+def custody_of(controller):
+    data = settings_of(controller).items()
+    own = {name.removeprefix("custody_"): it for name, it in data if name.startswith("custody_")}
+    return CustodySettings(**own)
+
+
+def wrapping(controller):
+    wrapping_keys.cache_clear()
+    dates = settings_of(controller).get("evidence_key_dates", {})
+    dates = {key: datetime.date.fromisoformat(day) for key, day in dates.items()}
+    return judged(wrapping_keys(custody_of(controller), ask=True), dates=dates)
+
+
+def commands_in(steps):
+    return re.findall(r"`(.*?)`", steps)
+
+
+def run_printed(controller, command):
+    program, *words = command.replace("INVENTORY", str(controller.inventory)).split()
+    if program == "pyinfra":
+        return controller.pyinfra(*words[1:])
+    return ended(forked_run(controller.ready, controller.inventory.parent, [program, *words]), 0)
+
+
+def assert_only_the_declared_custody_is_needed(controller):
+    settings = custody_of(controller)
+    custody = settings.custody()
+    volume = replace(
+        controller.volume, custody=custody, records=Records(settings.records_dir, custody)
+    )
+    assert all(opens(volume.device, volume.key(purpose)) for purpose in Purpose)
+    context = volume.keys.context("")
+    assert volume.records.is_current(context)
+    assert all(
+        volume.records.open_header(context, it.path) for it in volume.records.headers(context)
+    )
+    assert wrapping(controller).outcome is Outcome.HOLDS
+
+
+def test_an_age_recipient_of_custody(controller, tmp_path):
+    _, old = settings_of(controller)["custody_recipients"]
+    declare(controller, custody_recipients=[old], evidence_key_dates={old: LONG_AGO})
+    controller.pyinfra(controller.complete)
+    create, rotate = commands_in(rotation(wrapping(controller)))
+    file = tmp_path / "new.age"
+    new = re.search(r"age1\w+", run_printed(controller, create.replace("FILE", str(file))))[0]
+    declare(controller, custody_recipients=[new], evidence_key_dates={new: str(today())})
+    with (tmp_path / "age").open("a") as both:
+        both.write(file.read_text())
+    run_printed(controller, rotate)
+    declare(controller, custody_identity_file=str(file))
+    assert_only_the_declared_custody_is_needed(controller)
+
+
+def test_a_kmip_key_of_custody(controller, platform, monkeypatch):
+    with monkeypatch.context() as patch:
+        patch.setattr(time, "time", THEN.timestamp)
+        platform.create("volumes")
+    declare(controller, **kmip_settings(platform))
+    controller.pyinfra("deploys/rotate_volume_keys.py")
+    declare(controller, custody_recipients=None, custody_identity_file=None)
+    commands = commands_in(rotation(wrapping(controller)))
+    declare(controller, custody_kmip_key=platform.create("next"), custody_kmip_old_keys=["volumes"])
+    for command in commands:
+        run_printed(controller, command)
+    declare(controller, custody_kmip_old_keys=None)
+    assert_only_the_declared_custody_is_needed(controller)
+
+
+@pytest.mark.parametrize("controller", ["localhost"], indirect=True)
+def test_a_verification_reports_an_old_key_and_writes_a_valid_cbom(
+    controller, identities, tmp_path
+):
+    """deploys/verify.py on this machine, where a local TLS server stands for the service."""
+
+    def verified(*ciphers):
+        served.context = server(identities, *ciphers)
+        controller.pyinfra("deploys/verify.py", status=1)  # no service is installed
+        folder = max(tmp_path.glob("evidence/*/*"))
+        report = json.loads((folder / "report.json").read_text())
+        (claim,) = [it for it in report["claims"] if it["id"] == "keys.age"]
+        old = [it["evidence"] for it in claim["answers"] if it["outcome"] == "finding"]
+        components = validated((folder / "cbom.json").read_text())["components"]
+        return old, {it["bom-ref"]: it for it in components}
+
+    controller.pyinfra(controller.complete)
+    backdate(controller, "recovery")
+    periods = {"recovery": 365}
+    declare(controller, evidence_cryptoperiod_days=periods, evidence_dir=str(tmp_path / "evidence"))
+    served = SimpleNamespace(wrap_socket=lambda *a, **k: served.context.wrap_socket(*a, **k))
+    with listener(served) as target:
+        declare(controller, zookeeper_client_port=target["port"])
+        ((finding,),), before = verified(AES_256)
+        assert finding.startswith(f"recovery key of main was created on {LONG_AGO}")
+        run_printed(controller, finding.partition("Rotate it: ")[2])
+        old, after = verified(AES_256, AES_128)
+    assert old == []
+    changed = {ref for ref in {*before, *after} if before.get(ref) != after.get(ref)}
+    assert sorted(ref.partition("-")[0] for ref in changed) == [
+        "key/recovery", "key/recovery", "protocol/tls",
+    ]  # fmt: skip

@@ -70,10 +70,13 @@ class Controller:
 
 
 @pytest.fixture
-def controller(tmp_path: Path, disk: MakeDisk, ready: subprocess.Popen[str]) -> Controller:
+def controller(
+    tmp_path: Path, disk: MakeDisk, ready: subprocess.Popen[str], request: pytest.FixtureRequest
+) -> Controller:
+    """An indirect parameter gives the host another name."""
     identity = tmp_path / "age"
     custody = AgeCustody([create(identity)], IdentitySource(str(identity), ()))
-    volume = formatted(disk(20), custody, tmp_path / "records")
+    volume = formatted(disk(20), custody, tmp_path / "records", getattr(request, "param", "zk1"))
     (tmp_path / "archive.tgz").write_bytes(b"")
     data = {
         "zookeeper_id": 1,

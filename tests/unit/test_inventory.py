@@ -1,27 +1,33 @@
 """The inventory in a report and as a CBOM, with real TLS servers."""
 
 import datetime
+import hashlib
 import json
-import re
+import socket
 import ssl
+import struct
 import subprocess
 import sys
+import threading
+from contextlib import contextmanager
 from pathlib import Path
+from types import SimpleNamespace
 
+import paramiko
 import pytest
-from cyclonedx.schema import SchemaVersion
-from cyclonedx.validation.json import JsonStrictValidator
 
-from strongbox.roles.common import programs
+from strongbox.roles.common import client_hello, programs
 from strongbox.roles.common.assets import Listing
 from strongbox.roles.common.listener import Listener
-from strongbox.roles.evidence import kept, port_assets
+from strongbox.roles.evidence import kept, part, port_assets
 from strongbox.roles.evidence.model import Looked
-from strongbox.roles.evidence.probes import suites
+from strongbox.roles.evidence.probes import ask, suites
 from strongbox.roles.evidence.report import Report, write
 from strongbox.roles.volumes.assets import luks_keys
 from strongbox.roles.volumes.token import Purpose
 from strongbox.site import site as site_of
+from tests.cbom import validated
+from tests.speed import HANGS_S
 from tests.unit.simulated_volume import SimulatedVolume
 from tests.unit.test_evidence_ask import identities as identities
 from tests.unit.test_evidence_ask import listener, strict
@@ -59,15 +65,7 @@ def report(listing, time=NOW, problem="", **more):
 
 
 def cbom(of, folder):
-    text = (write(of, str(folder)) / "cbom.json").read_text()
-    assert JsonStrictValidator(SchemaVersion.V1_6).validate_str(text) is None
-    found = json.loads(text)
-    defined = re.findall(r'"bom-ref": "(.*)"', text)
-    used = re.findall(r'Ref": "(.*)"', text) + found["compositions"][0]["assemblies"]
-    for item in found["components"]:
-        used += item["cryptoProperties"].get("protocolProperties", {}).get("cryptoRefArray", [])
-    assert len(defined) == len({*defined}) and {*used} <= {*defined}
-    return found
+    return validated((write(of, str(folder)) / "cbom.json").read_text())
 
 
 def test_the_cbom_changes_with_a_listener_s_suites_and_with_nothing_else(identities, tmp_path):
@@ -142,7 +140,8 @@ def test_every_role_s_entries_are_valid_and_hold_no_secret(site, identities, tmp
     assert [secret for secret in secrets if secret in written] == []
     assert "quantum-safe" not in written
     assert report(listing).inventory.classical.keys() == {
-        "Key exchange", "Key wrapping with age (X25519)", "Signatures",
+        "Key exchange", "Key exchange, not known to be hybrid", "Key wrapping with age (X25519)",
+        "Signatures",
     }  # fmt: skip
 
 
@@ -160,3 +159,133 @@ def test_reports_of_releases_have_no_inventory_and_still_count():
     (place,) = (Path(__file__).parents[1] / "data/released/evidence").glob("*/")
     assert kept.first_listed(place) == {}
     assert kept.filed(place).reports
+
+
+@contextmanager
+def tls_13_server(groups, refusal, limit=99):
+    """Answer ClientHellos as Java does, with the first of these groups. OpenSSL 3.0 has no ML-KEM.
+
+    :param limit: later connections are closed without a word, as at a connection quota.
+    """
+    server, hellos = socket.create_server(("127.0.0.1", 0)), []
+
+    def answer(hello):
+        def numbers(data):
+            return struct.unpack(f">{len(data) // 2}H", data)
+
+        offered = numbers(hello[46 : 46 + int.from_bytes(hello[44:46])])
+        named = numbers(client_hello._hello_extension(hello, 1, 10)[2:])
+        suite = next((it for it in (0x1302, 0x1301) if it in offered), None)
+        group = next((it for it in groups if it in named), None)
+        if not (suite and group):
+            return refusal
+        body = b"\3\3" + bytes(33) + struct.pack(">HBHHHH", suite, 0, 6, 51, 2, group)
+        return struct.pack(">BHHBBH", 22, 0x0303, len(body) + 4, 2, 0, len(body)) + body
+
+    def serve():
+        while True:
+            try:
+                peer, _ = server.accept()
+            except OSError:
+                return
+            with peer:
+                hellos.append(client_hello.read_tls_record(peer))
+                peer.sendall(answer(hellos[-1]) if len(hellos) <= limit else b"")
+
+    thread = threading.Thread(target=serve, daemon=True)
+    thread.start()
+    try:
+        yield {"name": "localhost", "port": server.getsockname()[1], "protocol": "kafka"}, hellos
+    finally:
+        server.shutdown(socket.SHUT_RDWR)
+        server.close()
+        thread.join(HANGS_S)
+
+
+ALERT = b"\x15\3\3\0\2\2\x28"
+HYBRID, X25519 = 0x11EC, 0x001D
+
+
+def enumerated(target):
+    host = declared("kafka1", listeners=[Listener(9093, "kafka", "cluster", "INTERNAL")])
+    return port_assets.port_assets(host, {"ports": [suites.enumerate_port(target)]})
+
+
+@pytest.mark.parametrize("refusal", [ALERT, b""], ids=["alert", "close"])
+@pytest.mark.parametrize(
+    ("groups", "words", "classical"),
+    [
+        ([X25519, 0x0017], "classical", ["Key exchange"]),
+        ([X25519, HYBRID], "offers hybrid", ["Key exchange, if the client does not choose hybrid"]),
+        ([*client_hello.HYBRID_GROUPS], "hybrid only", []),
+    ],
+)
+def test_a_port_s_key_exchange_is_in_all_files(tmp_path, refusal, groups, words, classical):
+    with tls_13_server(groups, refusal) as (target, hellos):
+        listing = enumerated(target)
+    assert len(hellos) == 2 + len(groups) + (3 if refusal else 9)
+    assert [*report(listing).inventory.classical] == classical
+    *_, port = cbom(report(listing), tmp_path)["components"]
+    assert port["properties"] == [{"name": "strongbox:key-exchange", "value": words}]
+    for name in ("report.html", "report.json"):
+        assert words in next(tmp_path.glob(f"*/*/{name}")).read_text()
+
+
+@pytest.mark.parametrize("limit", range(7))
+def test_a_port_that_stops_answering_is_a_gap_and_never_hybrid_only(limit):
+    with tls_13_server([HYBRID, X25519], ALERT, limit) as (target, _):
+        listing = enumerated(target)
+    assert listing.gaps and [it.key_exchange for it in listing.assets] == [None]
+
+
+def test_each_weak_suite_that_a_check_offers_has_a_name():
+    assert {*ask._WEAK, *ask._STRONG} <= {*suites.SUITES_12}
+
+
+@pytest.mark.parametrize(
+    ("name", "change", "words"),
+    [
+        ("cbom.json", "edit", "cbom.json was modified: it does not match SHA256SUMS"),
+        ("cbom.json", "delete", "cbom.json was modified: it does not match SHA256SUMS"),
+        ("cbom.json", "edit with its sum", "cbom.json was modified: it does not match report.json"),
+        ("report.html", "edit", "report.html was modified"),
+        ("report.html", "delete", ""),
+    ],
+)
+def test_a_report_with_a_modified_file_does_not_count(tmp_path, name, change, words):
+    folder = write(report(Listing()), str(tmp_path))
+    path, sums = folder / name, folder / "SHA256SUMS"
+    old, new = (hashlib.sha256(it).hexdigest() for it in (path.read_bytes(), b"{}"))
+    path.write_text("{}")
+    if change == "delete":
+        path.unlink()
+    elif change != "edit":
+        sums.write_text(sums.read_text().replace(old, new))
+    reports, unread = kept.filed(folder.parent)
+    assert bool(reports) != bool(words) and words in unread.get(folder.name, "")
+
+
+def test_a_password_in_vault_s_address_is_not_listed(site):
+    password = canary()
+    site.write(
+        messages_topics={"orders": ORDERS | {"keys": ["vault:transit/orders"]}},
+        messages_vault_address=f"https://shop:{password}@vault.test:8200",
+        messages_vault_token_file="/etc/token",
+    )
+    listed = repr(site_of(site.cluster("cluster.py"), "kafka1").assets)
+    assert "Vault at https://vault.test:8200" in listed and password not in listed
+
+
+def test_ssh_is_listed_as_classical(monkeypatch, tmp_path):
+    key, (near, far) = paramiko.ECDSAKey.generate(), socket.socketpair()
+    with paramiko.Transport(far) as sshd, paramiko.Transport(near) as transport:
+        sshd.add_server_key(key)
+        sshd.start_server(threading.Event(), paramiko.ServerInterface())
+        transport.start_client()
+        connector = SimpleNamespace(client=SimpleNamespace(get_transport=lambda: transport))
+        hosts = {"kafka1": SimpleNamespace(connector=connector)}
+        monkeypatch.setattr(part, "inventory", SimpleNamespace(get_host=hosts.get))
+        listing = Listing(tuple(part.Ssh(SimpleNamespace(name="kafka1")).assets))
+    found = report(listing)
+    assert found.inventory.classical == {"Key exchange": "SSH", "Signatures": "SSH host key"}
+    assert f"key/ssh-{key.fingerprint}" in json.dumps(cbom(found, tmp_path))

@@ -10,7 +10,8 @@ from dataclasses import replace
 
 import pytest
 
-from strongbox.roles.common.assets import AES_256, Key, KeyKind, Listing, collect
+from strongbox.roles.common.assets import AES_256, Key, KeyKind, Listing, all_of, collect
+from strongbox.roles.common.claims import CouldNotLook
 from strongbox.roles.common.cryptoperiods import Cryptoperiods, today
 from strongbox.roles.common.settings import SettingsError
 from strongbox.roles.custody import identity
@@ -19,15 +20,23 @@ from strongbox.roles.custody.service_keys import shared_kms_key
 from strongbox.roles.evidence import judge
 from strongbox.roles.evidence.key_age import KEY_AGE, check_ages, due_metrics
 from strongbox.roles.evidence.model import Outcome
+from strongbox.roles.evidence.report import write
 from strongbox.roles.messages.part import Messages
 from strongbox.roles.tls import assets as tls_assets
-from strongbox.roles.tls import authority, identities, leaf
+from strongbox.roles.tls import authority, identities, leaf, new_authority
+from strongbox.roles.tls.keys import KeyType, generate
+from strongbox.roles.tls.passphrase import Passphrase
 from strongbox.roles.volumes import evidence as volume_evidence
+from strongbox.roles.volumes.assets import due_purposes, luks_keys
+from strongbox.roles.volumes.keys import plan
 from strongbox.roles.volumes.part import Volumes
+from strongbox.roles.volumes.token import Purpose
 from strongbox.site import site as site_of
 from tests.unit.custody_support import bao as bao
 from tests.unit.custody_support import kmip_settings, made_kms_key
+from tests.unit.simulated_volume import SimulatedVolume
 from tests.unit.test_evidence_outcomes import EBS
+from tests.unit.test_inventory import report
 from tests.unit.test_messages_bundles import ORDERS
 from tests.unit.test_messages_bundles import site as site
 from tests.unit.tls_support import YEAR, make_cluster
@@ -240,17 +249,69 @@ def test_a_client_certificate(site):
     site.client("billing")
     authorities = authority.load("ca", "payments")
     (issued,) = identities.load(authorities.folder)
-    old, keyring = make_cluster(THEN)
     spec = leaf.client("payments", "billing")
-    made = keyring.issue(spec, old.current(spec.authority, THEN), 2 * YEAR, THEN)
-    identities.record(authorities.folder, replace(issued, certificate=made.certificate))
-    run_printed(site, rotation(judged(tls_assets.of_clients(authorities))))
+    ca = authorities.generations[spec.authority][0]
+
+    def record(key):
+        issuer = new_authority.self_signed("payments", ca.name, 1, key, 3650, THEN)
+        made = leaf.issue(spec, issuer, key, 2 * YEAR, THEN)
+        identities.record(authorities.folder, replace(issued, certificate=made.certificate))
+        return judged(tls_assets.of_clients(authorities))
+
+    forged = record(generate(KeyType.EC_P256))
+    assert forged.outcome is Outcome.UNKNOWN and "is not from a CA of" in forged.evidence[0]
+    keyring = authority.Keyring(lambda: Passphrase("correct horse battery staple"))
+    run_printed(site, rotation(record(keyring.key(ca))))
     assert judged(tls_assets.of_clients(authorities)).outcome is Outcome.HOLDS
 
 
 def test_a_ca():
-    """tests/lab/test_rotation.py runs this command."""
+    """tests/lab/test_key_age.py runs this command, and that of a host certificate."""
     old, new = (tls_assets.of_authorities(make_cluster(it)[0]) for it in (THEN, THEN + YEAR))
     command = "pyinfra INVENTORY deploys/rotate_certs.py --data rotate=ca --data rotate_ca=cluster"
     assert command in [line.partition("Rotate it: ")[2] for line in judged(old).evidence]
     assert judged(new).outcome is Outcome.HOLDS
+
+
+def test_an_edited_date_of_a_signing_key_is_refuted_by_an_earlier_report(site):
+    site.client("payments")
+    here = broker(site, messages_topics={"orders": ORDERS})
+    keys = tuple(it for it in here.part(Messages).assets if it.kind == "signing")
+    first_listed = report(Listing(keys), THEN).inventory.first_listed
+    (line,) = judged(keys, listed=first_listed).evidence
+    assert f"dates-payments.json, but the report of {THEN.date()} already lists it" in line
+    assert judged(keys, listed={keys[0].id: today()}).outcome is Outcome.HOLDS
+
+
+def test_a_declared_date_that_a_report_refutes_does_not_keep_a_key_from_being_due(site):
+    volume = SimulatedVolume.formatted(site.folder / "records")
+    keys = tuple(luks_keys(volume.keys, volume.header()))
+
+    def due():
+        here = broker(site, evidence_key_dates={key.id: str(today()) for key in keys})
+        return due_purposes(volume.keys, volume.header(), here.volumes.cryptoperiods, today())
+
+    assert due() == set()
+    write(report(Listing(keys), THEN), "evidence")
+    assert due() == {Purpose.VOLUME}
+
+
+def test_a_former_key_is_listed_while_it_opens_the_volume(tmp_path):
+    volume = SimulatedVolume.formatted(tmp_path / "records")
+    list(volume.life().reach())
+    goal = plan.goal(volume.life().look()[1], frozenset({Purpose.VOLUME}))
+    next(step for step in volume.life().reach(goal) if step.change is plan.Change.BIND)
+    keys = [it for it in luks_keys(volume.keys, volume.header()) if it.kind == "machine"]
+    (line,) = judged(keys).evidence
+    assert line.startswith("former machine key of main is of unknown age")
+    periods = Cryptoperiods({"machine": 9})
+    assert due_purposes(volume.keys, volume.header(), periods, today()) == set()
+
+
+def test_a_source_that_fails_does_not_hide_an_old_key_of_the_next():
+    def unreadable():
+        yield from ()
+        raise CouldNotLook("no header")
+
+    listing = collect(lambda: all_of(unreadable(), [KEY]))
+    assert listing == Listing((KEY,), ("no header",))

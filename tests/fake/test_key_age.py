@@ -1,0 +1,94 @@
+"""Cryptoperiods of the keys that need a whole declared cluster, on recorded hosts."""
+
+import json
+import re
+import subprocess
+
+import pytest
+from pyrage import x25519
+
+from strongbox.declared.cluster import load
+from strongbox.roles.audit.assets import SiemAssets
+from strongbox.roles.common.cryptoperiods import today
+from strongbox.roles.connectors.host import keep
+from strongbox.roles.evidence.model import Outcome
+from strongbox.roles.messages import signing_keys
+from strongbox.roles.messages.part import Messages
+from strongbox.roles.tls import leaf
+from strongbox.roles.tls.stores import pem_keystore
+from strongbox.site import site
+from strongbox.site.evidence import evidence
+from tests.fake.conftest import ended
+from tests.fake.recorded_certificates import FAKE_KEYS, Recorded
+from tests.fake.test_connectors import CONNECTORS, SECRETS, SHOP, answer
+from tests.fake.test_connectors import workers as workers
+from tests.unit.test_key_age import THEN, judged, rotation
+from tests.unit.tls_support import YEAR, make_cluster
+
+
+def test_a_connector_s_signing_key(inventory, pyinfra, workers, tmp_path):
+    topics = {"shop.orders": {"keys": ["age:a"], "writers": ["shop-db"], "readers": ["billing"]}}
+    inventory.everywhere(
+        connectors={"shop-db": SHOP | {"encrypted": True}},
+        messages_topics=topics,
+        messages_age_recipients={"a": [str(x25519.Identity.generate().to_public())]},
+        messages_age_identity_file="/etc/reader.age",
+    )
+    hosts = Recorded(inventory, tmp_path / "ca")
+    variables, issued = hosts.seal_keys(), hosts.authorities.folder / "issued"
+    sign = ("-m", "strongbox", "ca", "sign", "--yes", "-i")
+    ended(pyinfra(inventory, before=sign, variables=variables), 0)
+    hosts.record()
+    stores = inventory.data("connect1")["fake_responses"]
+    here = site(load(hosts._declared(), FAKE_KEYS), "@fake/kafka1")
+    # This directory stands for that of the workers.
+    secrets, key = tmp_path / "secrets", signing_keys.new()
+    (secrets / "shop-db/1").mkdir(parents=True)
+    (secrets / "shop-db/1/writer.pem").write_bytes(key)
+
+    def deploy(name):
+        answer(inventory, changes=["+ connector shop-db"])
+        held = json.dumps(keep.held(secrets, ["shop-db"], "writer.pem"))
+        for worker in ("connect1", "connect2"):
+            inventory.data(worker)["fake_responses"] |= {f"held {SECRETS}": held, **stores}
+        ended(pyinfra(inventory, name, "-y", variables=variables), 0)
+
+    def age():
+        return judged([it for it in here.part(Messages).assets if it.kind == "signing"])
+
+    deploy(CONNECTORS)
+    assert age().outcome is Outcome.UNKNOWN, "the workers had this key before"
+    signing_keys.record_date(issued, "shop-db", key, THEN.date())
+    delete, rotate, _ = re.findall(r"`(.*?)`", rotation(age()))
+    words = delete.replace(SECRETS.split()[0], str(secrets))
+    assert words.startswith(f"rm -f {secrets}/")
+    subprocess.run(["sh", "-c", words], check=True)
+    deploy(rotate.split()[-1])
+    assert age().outcome is Outcome.HOLDS
+    assert [*signing_keys.dates(issued, "shop-db").values()] == [THEN.date(), today()]
+
+
+def test_a_siem_client_certificate(inventory, tmp_path):
+    file = tmp_path / "siem.pem"
+    file.touch(0o600)
+    hosts = Recorded(inventory, tmp_path / "ca")
+    inventory.everywhere(audit_siem="relp://siem.test:2514", audit_identity=str(file))
+
+    def age(time):
+        authorities, keyring = make_cluster(time)
+        spec = leaf.client("payments", "siem")
+        made = keyring.issue(spec, authorities.current(spec.authority, time), 2 * YEAR, time)
+        file.write_bytes(pem_keystore(made))
+        here = site(load(hosts._declared(), FAKE_KEYS), "@fake/kafka1")
+        return judged(here.part(SiemAssets).assets)
+
+    assert "the file that audit_identity names" in rotation(age(THEN))
+    assert age(THEN + YEAR).outcome is Outcome.HOLDS
+
+
+@pytest.mark.parametrize(("uninspected", "lists"), [((), "kafka1"), (["@fake/kafka1"], "kafka2")])
+def test_one_host_that_is_inspected_lists_the_cas(inventory, tmp_path, uninspected, lists):
+    cluster = load(Recorded(inventory, tmp_path / "ca")._declared(), FAKE_KEYS)
+    hosts = evidence(cluster, uninspected).items()
+    with_cas = [name for name, it in hosts if "CA cluster g1" in repr(it.assets())]
+    assert with_cas == [f"@fake/{lists}"]
