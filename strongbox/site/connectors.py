@@ -159,7 +159,7 @@ def read(cluster: Cluster, stores: Callable[[str], HostCertificates]) -> Declare
         for name, item in connectors.items()
     }
     files = {name: dict(item) for name, item in secrets.items() if item}
-    keys = _signing_keys(cluster, at.secrets)
+    keys, new = _signing_keys(cluster, at.secrets)
     for name, key in keys.items():
         files.setdefault(name, {})[SIGNING_KEY] = key.decode()
     record = cluster.authority_folder / identities.FOLDER
@@ -186,14 +186,16 @@ def read(cluster: Cluster, stores: Callable[[str], HostCertificates]) -> Declare
         complete=settings.complete,
         unjudged=sorted(name for name in missing if in_files[name]),
         places=places(settings.places, connectors, settings.as_written("connectors_offsets")),
-        unrecorded={name: partial(_record, cluster, name, keys[name]) for name in unrecorded},
+        unrecorded={
+            name: partial(_record, cluster, name, keys[name], name in new) for name in unrecorded
+        },
     )
 
 
-def _record(cluster: Cluster, writer: str, private: bytes) -> None:
+def _record(cluster: Cluster, writer: str, private: bytes, is_new: bool) -> None:
     settings = cluster.shared.tls
     issuer = replace(Issuer.of(settings, cluster.name), keyring=keyring(settings))
-    record_signing_key(issuer, writer, private)
+    record_signing_key(issuer, writer, private, is_new)
 
 
 def places(
@@ -265,11 +267,12 @@ def configs(
     return found
 
 
-def _signing_keys(cluster: Cluster, folder: str) -> dict[str, bytes]:
-    """Of connectors that write encrypted messages: those that a worker has, or new ones."""
+def _signing_keys(cluster: Cluster, folder: str) -> tuple[dict[str, bytes], set[str]]:
+    """Return the key of each connector that writes encrypted messages, and whose key is new."""
     encrypted = [name for name, item in cluster.run_by_workers.items() if item.encrypted]
     writers = [name for name in encrypted if ApplicationMessages(cluster, name).writes]
     found: dict[str, str] = {}
     for name in workers(cluster) if writers else ():
         found |= held(name, folder, USER, writers, SIGNING_KEY)
-    return {name: found[name].encode() if name in found else signing_keys.new() for name in writers}
+    keys = {name: found[name].encode() if name in found else signing_keys.new() for name in writers}
+    return keys, keys.keys() - found.keys()

@@ -37,7 +37,7 @@ SITE = "deploys/site.py"
 _HOSTS_OF_THEIR_OWN = {
     "test_adopt.py", "test_bank.py", "test_batches.py", "test_ca_keys.py", "test_clocks.py",
     "test_connect.py", "test_database.py", "test_debian13.py", "test_hardening_kernel.py",
-    "test_key_exchange.py", "test_kraft.py", "test_lab_hosts.py",
+    "test_key_age.py", "test_key_exchange.py", "test_kraft.py", "test_lab_hosts.py",
     "test_lab_uml.py", "test_migration.py", "test_moves.py", "test_new_host.py", "test_redhat.py",
     "test_upgrade.py", "test_volumes_boot.py", "test_volumes_hosts.py", "test_volumes_key_life.py",
 }  # fmt: skip

@@ -28,8 +28,8 @@ _SWITCHED_OFF = {
     # Containers have no kernel and no disks of their own.
     "host.core-pattern", "host.ptrace", "host.suid-dumpable", "host.sysctls", "host.system",
     "volumes.declared", "volumes.encrypted", "volumes.keys", "volumes.tried",
-    # The lab has no time server, package mirror or log retention policy.
-    "host.time", "host.updates", "logs.kept",
+    # The lab has no time server, package mirror, log retention policy or key rotation policy.
+    "host.time", "host.updates", "logs.kept", "keys.age",
     # This set-up declares no encryption for its topics' messages.
     "messages.encrypted",
 }  # fmt: skip

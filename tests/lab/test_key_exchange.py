@@ -74,6 +74,8 @@ def test_the_report_says_hybrid_only(hosts: Cluster) -> None:
     held = answers(report, "holds")
     assert held["wire.cipher", "kafka1"][0].count("hybrid only") == 2
     assert {host for check, host in held if check == "wire.hybrid"} == {*hosts.hosts}
+    listed = {it["id"]: it.get("key_exchange") for it in report["inventory"]["assets"]}
+    assert (listed["tls-1.3-kafka1:9093"], listed["ssh-kafka1"]) == ("hybrid only", "classical")
 
 
 def test_a_second_run_changes_nothing(hosts: Cluster) -> None:

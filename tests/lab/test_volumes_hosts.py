@@ -222,6 +222,9 @@ def test_a_verification_has_no_finding(encrypted: Cluster) -> None:
         assert all("Lines of the journal are missing" in line for line in lines), found
     assert answers(report, "could not tell") == {}
     assert result.returncode == (2 if found else 0)
+    assert report["inventory"]["gaps"] == []
+    luks = [it for it in report["inventory"]["assets"] if it.get("kind") in ("machine", "volume")]
+    assert {it["host"] for it in luks} == {*encrypted.hosts} and all(it["created"] for it in luks)
 
 
 def test_verification_sees_kernels_and_volumes(encrypted: Cluster) -> None:

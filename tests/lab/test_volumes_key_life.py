@@ -18,6 +18,7 @@ from strongbox.roles.custody.age import AgeCustody
 from strongbox.roles.custody.identity import IdentitySource, create
 from strongbox.roles.custody.protocol import WrappedKey
 from strongbox.roles.custody.records import Records
+from strongbox.roles.volumes.assets import luks_keys
 from strongbox.roles.volumes.keys.life import Life, VolumeKeys, look
 from strongbox.roles.volumes.luks2 import Header, read_backup
 from strongbox.roles.volumes.scripts import Result as ScriptResult
@@ -206,6 +207,7 @@ def _refused(guest: Guest) -> None:
 
 def _reencryption_through_a_power_cut(guest: Guest) -> None:
     digests = guest.header().metadata["digests"]
+    old_key = next(luks_keys(guest.keys, guest.header()))
     guest.ssh(f"sudo sh -c 'umask 077; echo canary-of-reencryption >{MOUNT}/canary; sync'")
     confirm = ("--data", f"volumes_reencrypt_confirm={guest.keys.name}")
     run = guest.started("deploys/reencrypt_volumes.py", *confirm)
@@ -228,6 +230,8 @@ def _reencryption_through_a_power_cut(guest: Guest) -> None:
     after = guest.header()
     assert not after.requirements
     assert after.metadata["digests"] != digests
+    new_key = next(luks_keys(guest.keys, after))
+    assert new_key.id != old_key.id and new_key.created
     for purpose in Purpose:
         assert len(guest.slots_opened_by(guest.key(purpose))) == 1
     assert "canary-of-reencryption" in guest.ssh(f"sudo cat {MOUNT}/canary")

@@ -42,7 +42,7 @@ from strongbox.roles.volumes.plan import (
 from strongbox.roles.volumes.settings import Volume
 from strongbox.roles.volumes.token import Token
 from tests.examples import THOROUGH
-from tests.machine.disks import MIB, Disk, MakeDisk, on_own_host
+from tests.machine.disks import MIB, Disk, MakeDisk, etc_of, on_own_host
 
 pytestmark = pytest.mark.skipif(os.geteuid() != 0, reason="loop devices need root")
 Result = subprocess.CompletedProcess[str]
@@ -240,6 +240,8 @@ def test_an_empty_disk_is_formatted_as_declared(disk: MakeDisk) -> None:
     assert seen.luks is not None
     assert (seen.luks.uuid, seen.luks.label) == (UUID, "strongbox-new-main")
     assert seen.luks.keys.machine == TOKEN
+    dates = json.loads((etc_of(made.path) / f"luks/{UUID}.dates").read_text())
+    assert len(dates) == 2, "the volume key and the machine key"
     opened = subprocess.run(
         ["cryptsetup", "open", "--test-passphrase", "--key-file", "-", made.path],
         input=KEY, capture_output=True, check=False,

@@ -209,7 +209,7 @@ def test_types_and_defaults_are_shown_as_they_are_written():
     for key, kind, default in (
         ("tls_key_type", '`"ec-p256"` or `"rsa-3072"`', '`"ec-p256"`'),
         ("tls_renew_fraction", "number", "`1/3`"),
-        ("volumes_rotate", '`"machine"`, `"recovery"` or `"all"`', '`"machine"`'),
+        ("volumes_rotate", '`"machine"`, `"recovery"`, `"all"` or `"due"`', '`"machine"`'),
         ("kafka_client_tls_protocols", "list", '`["TLSv1.3", "TLSv1.2"]`'),
         ("metrics_port", "integer", "not set"),
         ("audit_describes", "boolean", "`False`"),

@@ -14,7 +14,7 @@ from cryptography.x509.oid import SignatureAlgorithmOID
 from strongbox.roles.common.assets import Algorithm, Asset, Certificate, KeyKind
 from strongbox.roles.common.claims import CouldNotLook
 from strongbox.roles.common.part import Part
-from strongbox.roles.tls import authority, identities
+from strongbox.roles.tls import authority, findings, identities
 from strongbox.roles.tls.authority import Authorities, Authority, Stage
 from strongbox.roles.tls.certificates import HostCertificates
 from strongbox.roles.tls.facts import HostStores
@@ -113,8 +113,8 @@ def of_authorities(authorities: Authorities) -> Iterator[Certificate]:
                 "CA directory", ca_key_protection(ca),
             )  # fmt: skip
             rotation = f"{RENEW} --data rotate=ca --data rotate_ca={ca.name}"
-            if authorities.replacing(ca.name):
-                rotation += ", which finishes the rotation that was started"
+            if authorities.replacing(ca.name):  # with rotate=ca, a repeated run would start another
+                rotation = f"run `{RENEW}`, which finishes its rotation or lists what it waits for"
             yield replace(asset, is_on_host=False, kind=KeyKind.CA, rotation=rotation)
 
 
@@ -126,6 +126,12 @@ def of_clients(authorities: Authorities) -> Iterator[Certificate]:
             asset = certificate_asset(
                 client.certificate, name, "mTLS client", "client bundle", "its holder"
             )
+            if not any(findings.signed_by(client.certificate, ca) for ca in authorities.known()):
+                error = (
+                    f"its record in {authorities.folder / identities.FOLDER} is not from a CA of "
+                    f"this cluster: restore that file, or run `{client.command}`"
+                )
+                asset = replace(asset, created=None, date_error=error, is_observed=False)
             yield replace(
                 asset, is_on_host=False, kind=KeyKind.CERTIFICATE, rotation=client.command
             )

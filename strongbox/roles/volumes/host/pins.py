@@ -1,17 +1,35 @@
-"""Reads and writes the pins of a host's LUKS headers. Runs on hosts, as root."""
+"""Reads and writes the pins of a host's LUKS headers. Runs on hosts, as root.
+
+The dates of the keys have a file of their own. Earlier versions take a pin with an unknown field
+for damaged, and a host's boot program is such a version until deploys/site.py replaces it.
+"""
 
 from __future__ import annotations
 
+import json
 import os
+from dataclasses import replace
 from pathlib import Path
 
 from strongbox.roles.volumes.pin import PIN_DIR, Pin
 
 
 def read_pins() -> dict[str, str]:
-    """Returns the text of each pin, by the volume's UUID."""
+    """Returns the text of each pin with the dates of its keys, by the volume's UUID."""
     paths = Path(PIN_DIR).iterdir() if Path(PIN_DIR).exists() else ()
-    return {path.stem: path.read_text(errors="replace") for path in paths if path.suffix == ".json"}
+    return {path.stem: _with_dates(path) for path in paths if path.suffix == ".json"}
+
+
+def _with_dates(path: Path) -> str:
+    text = path.read_text(errors="replace")
+    try:
+        dates = json.loads(path.with_suffix(".dates").read_bytes())
+        pin = Pin.from_json(text).with_dates_of(
+            Pin(created={key: str(day) for key, day in dates.items()})
+        )
+    except (OSError, ValueError, AttributeError, TypeError):
+        return text  # the keys are then of unknown age
+    return pin.to_json() if pin.created else text
 
 
 def write_pin(uuid: str, pin: Pin) -> None:
@@ -22,12 +40,22 @@ def write_pin(uuid: str, pin: Pin) -> None:
             path.mkdir()
             path.chmod(mode)
             _sync(path.parent)
-    new = folder / f"{uuid}.new"
-    new.touch(mode=0o600)
-    new.write_text(f"{pin.to_json()}\n")
-    _sync(new)
-    new.replace(folder / f"{uuid}.json")
+    # First, so that a new key is never pinned without its date.
+    dates = folder / f"{uuid}.dates"
+    if pin.created:
+        _write(dates, json.dumps(pin.created, sort_keys=True))
+    else:
+        dates.unlink(missing_ok=True)
+    _write(folder / f"{uuid}.json", replace(pin, created={}).to_json())
     _sync(folder)
+
+
+def _write(path: Path, text: str) -> None:
+    new = path.with_suffix(".new")
+    new.touch(mode=0o600)
+    new.write_text(f"{text}\n")
+    _sync(new)
+    new.replace(path)
 
 
 def _sync(path: Path) -> None:
