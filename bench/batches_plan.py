@@ -14,7 +14,7 @@ import time
 from bench.figures import options, table
 from strongbox.roles.common.batches import Placement
 from strongbox.roles.common.turns import Server, in_batches
-from strongbox.roles.kafka.ask_brokers import packed
+from strongbox.roles.kafka.ask_brokers import answer_line
 from strongbox.roles.kafka.facts import ClusterState
 from strongbox.roles.kafka.placement import batch_refusal, neighbours
 
@@ -33,7 +33,7 @@ def main() -> None:
     def done(step: str) -> None:
         marks.append((step, time.process_time()))
 
-    line = packed(answer)
+    line = answer_line(answer)
     done("Encode the answer, on a broker")
     found = ClusterState().read([line]).partitions or ()
     done("Read the answer")

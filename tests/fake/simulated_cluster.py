@@ -16,7 +16,7 @@ from pyinfra.connectors.util import CommandOutput, OutputLine
 
 from strongbox.roles.common.facts import END
 from strongbox.roles.common.operations import once
-from strongbox.roles.kafka.ask_brokers import packed
+from strongbox.roles.kafka.ask_brokers import answer_line
 from strongbox.roles.kafka.facts import SeenBroker
 from strongbox.roles.patches import operations as patches
 from strongbox.roles.zookeeper.facts import SeenMember
@@ -136,4 +136,4 @@ class _Cluster:
             isr = [broker for broker in replicas if f"kafka{broker}" not in out]
             leader = next(iter(isr), None)
             partitions.append([topic, number, leader, replicas, isr, min_isr, min_isr or 2])
-        return packed({"controller": now["controller"], "partitions": partitions})
+        return answer_line({"controller": now["controller"], "partitions": partitions})

@@ -99,7 +99,7 @@ def test_the_check_does_not_pass_without_an_answer():
 
 def test_a_long_answer_is_compressed_and_read_back():
     rows = [["orders", number, 1, [1, 2, 3], [1, 2, 3], None, 2] for number in range(3000)]
-    line = ask_brokers.packed({"controller": 1, "partitions": rows, "racks": [[1, "a"]]})
+    line = ask_brokers.answer_line({"controller": 1, "partitions": rows, "racks": [[1, "a"]]})
     assert len(line) < 20_000
     found = ClusterState().process([line, END])
     assert [item.number for item in found.partitions] == [*range(3000)]

@@ -10,7 +10,7 @@ topic, number, leader (None while it is offline), replicas, in-sync replicas, th
 could tell.
 
 If any broker has a rack, ``racks`` lists the ID and rack of each live one. A long answer is
-compressed, see `packed`.
+compressed, see `answer_line`.
 
 With ``in`` it prints nothing and succeeds once this host's broker says itself that it is in sync in
 all partitions that it has, with ``out`` once a broker says that no partition counts it as in sync.
@@ -89,7 +89,7 @@ def describe(ask: Ask) -> dict[str, Any]:
     }  # fmt: skip
 
 
-def packed(answer: dict[str, Any]) -> str:
+def answer_line(answer: dict[str, Any]) -> str:
     """Return the line to print. A long one is compressed, as it could have megabytes."""
     text = json.dumps(answer)
     if len(text) <= _PLAIN_BYTES:
@@ -144,7 +144,7 @@ def main(question: dict[str, Any], until: str = "") -> None:
     if until:
         sys.exit(not wait(question, until))
     try:
-        print(packed(first_answer(informed(question), describe)))
+        print(answer_line(first_answer(informed(question), describe)))
     except OSError as error:
         print(json.dumps({"problem": str(error)}))
 
