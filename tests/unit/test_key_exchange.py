@@ -7,6 +7,7 @@ import sys
 import threading
 from contextlib import contextmanager, suppress
 from dataclasses import replace
+from itertools import count
 
 import pytest
 
@@ -19,6 +20,7 @@ from strongbox.roles.common.settings import SettingsError
 from strongbox.roles.evidence import judge, wire_checks
 from strongbox.roles.evidence.model import Looked, Outcome
 from strongbox.roles.evidence.probes import ask
+from strongbox.roles.tls.check_key_exchange import is_hybrid_only
 from tests.speed import HANGS_S
 from tests.unit import test_evidence_outcomes, test_evidence_wire
 from tests.unit.test_evidence_wire import LISTENER, answer, outcomes
@@ -137,8 +139,11 @@ def test_the_cluster_s_own_listeners_need_kraft(tmp_path, setting):
 
 
 @contextmanager
-def port(*groups, tls12=False):
-    """Answers a ClientHello as Java does, with a HelloRetryRequest or an alert, and no more."""
+def port(*groups, tls12=False, drops=()):
+    """Answers a ClientHello as Java does, with a HelloRetryRequest or an alert, and no more.
+
+    :param drops: numbers of the connections that it closes instead, as at a connection limit.
+    """
 
     def reply(hello):
         listed = client_hello._hello_extension(hello, 1, 10)[2:]
@@ -155,9 +160,10 @@ def port(*groups, tls12=False):
 
     def serve():
         with suppress(OSError):
-            while True:
+            for number in count(1):
                 with server.accept()[0] as client:
-                    client.sendall(reply(client_hello.read_tls_record(client)))
+                    hello = client_hello.read_tls_record(client)
+                    client.sendall(b"" if number in drops else reply(hello))
 
     with socket.create_server(("127.0.0.1", 0)) as server:
         thread = threading.Thread(target=serve, daemon=True)
@@ -190,6 +196,20 @@ def test_a_hybrid_port_that_answers_a_classical_client_hello_is_a_finding(groups
 def test_silence_is_no_pass(seen):
     found = outcomes(answer() | seen, answer() | seen, replace(LISTENER, hybrid=True))
     assert found == {"wire.hybrid": {Outcome.UNKNOWN}}
+
+
+@pytest.mark.parametrize(("groups", "dropped"), [((MLKEM, X25519), 2), ((MLKEM,), 3)])
+def test_a_dropped_connection_is_no_refusal(groups, dropped):
+    with port(*groups, tls12=dropped == 3, drops=[dropped]) as target:
+        said = answer() | {"group": ask.exchange(target), "classical": ask.classical(target)}
+    assert wire_checks.key_exchange(said) == "offers hybrid"
+    found = outcomes(said, said, replace(LISTENER, hybrid=True))
+    assert found == {"wire.hybrid": {Outcome.UNKNOWN}}
+
+
+def test_check_py_takes_no_dropped_connection_for_a_refusal():
+    with port(MLKEM, X25519, drops=[2]) as target:
+        assert not is_hybrid_only(f"localhost:{target['port']}")
 
 
 def test_the_report_names_what_stays_classical():

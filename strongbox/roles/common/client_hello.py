@@ -72,14 +72,15 @@ def selected_group(connection: socket.socket, name: str, groups: tuple[int, ...]
     """Return the group that a server selects of these: empty if it refuses, None if it is unclear.
 
     A TLS 1.3 ClientHello without a key share makes the server name the group in a
-    HelloRetryRequest (RFC 8446, 4.2.8).
+    HelloRetryRequest (RFC 8446, 4.2.8). Only an alert is a refusal: a server at its connection
+    limit, or a proxy, closes the connection whatever it is offered.
 
     :raises OSError: as the connection does.
     """
     extensions = ((_SUPPORTED_VERSIONS, b"\2\3\4"), (_KEY_SHARE_EXTENSION, b"\0\0"))
     connection.sendall(greeting(0x0303, _TLS13_SUITES, name, groups, extensions))
     record = read_tls_record(connection)
-    if not record or record[0] == _ALERT_RECORD:
+    if record and record[0] == _ALERT_RECORD:
         return ""
     share = _hello_extension(record, _SERVER_HELLO, _KEY_SHARE_EXTENSION)
     if len(share) < 2:

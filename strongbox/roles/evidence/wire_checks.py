@@ -213,9 +213,15 @@ def _refuses_classical(at: Meeting) -> Iterator[str]:
     kind = key_exchange(at.answer)
     accepted = at.answer["group"] if kind == "classical" else at.answer.get("classical")
     if accepted := accepted or at.answer.get("old"):
-        yield f"answers a classical ClientHello with {accepted}: run deploys/site.py"
+        yield (
+            f"answers a classical ClientHello with {accepted}: remove any override that "
+            "kafka.settings reports, and run deploys/site.py"
+        )
     elif kind != "hybrid only":
-        raise CouldNotLook("no clear response to the ClientHellos that test its key exchange")
+        raise CouldNotLook(
+            "a ClientHello that tests its key exchange got neither a ServerHello nor an alert: "
+            "check the broker's load and connection limits, and any proxy, then run again"
+        )
 
 
 @check(

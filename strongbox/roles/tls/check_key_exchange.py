@@ -30,10 +30,7 @@ def is_hybrid_only(server: str) -> bool:
 
     def select(groups: tuple[int, ...]) -> str | None:
         with socket.create_connection((name, int(port)), _HELLO_S) as connection:
-            try:
-                return selected_group(connection, name, groups)
-            except ConnectionError:
-                return ""
+            return selected_group(connection, name, groups)
 
     try:
         prefers_hybrid = select(tuple(ALL_GROUPS)) in HYBRID_GROUPS.values()

@@ -191,8 +191,13 @@ def _greet_slowly(raw: socket.socket) -> dict[str, Any]:
     return {"let_in": True, "why": "waits for more"}
 
 
-def greet(target: dict[str, Any], version: int, ciphers: tuple[int, ...]) -> str | None:
-    """The version that the peer agrees to speak; empty when it refuses."""
+def greet(
+    target: dict[str, Any], version: int, ciphers: tuple[int, ...], closed: str | None = ""
+) -> str | None:
+    """The version that the peer agrees to speak; empty when it refuses.
+
+    :param closed: the result if the peer closes the connection without an alert.
+    """
     answer = b""
     try:
         with _connect(target) as raw:
@@ -200,9 +205,9 @@ def greet(target: dict[str, Any], version: int, ciphers: tuple[int, ...]) -> str
             while len(answer) < 11 and answer[:1] != _ALERT and (some := raw.recv(4096)):
                 answer += some
     except OSError as error:
-        return "" if _is_refusal(error) else None
+        return closed if _is_refusal(error) else None
     if answer[:1] in (b"", _ALERT):
-        return ""
+        return "" if answer else closed
     if len(answer) < 11 or answer[:1] != _HANDSHAKE or answer[5] != 2:
         return None
     (agreed,) = struct.unpack(">H", answer[9:11])
@@ -213,8 +218,8 @@ def _select(target: dict[str, Any], groups: tuple[int, ...]) -> str | None:
     try:
         with _connect(target) as raw:
             return selected_group(raw, target["name"], groups)
-    except OSError as error:
-        return "" if _is_refusal(error) else None
+    except OSError:
+        return None
 
 
 def exchange(target: dict[str, Any]) -> str:
@@ -224,10 +229,10 @@ def exchange(target: dict[str, Any]) -> str:
 
 def classical(target: dict[str, Any]) -> str | None:
     """Return the group, or the TLS version before 1.3, with which the port accepts a ClientHello
-    without hybrid groups. Empty if it refuses both kinds, None if that is unclear."""
+    without hybrid groups. Empty if it refuses both kinds with an alert, None if unclear."""
     if group := _select(target, tuple(CLASSICAL_GROUPS)):
         return group
-    version = greet(target, 0x0303, (*_STRONG, *_WEAK))
+    version = greet(target, 0x0303, (*_STRONG, *_WEAK), closed=None)
     return version or (None if None in (group, version) else "")
 
 
