@@ -61,6 +61,7 @@ SERVING = broker("client", process=requiring("client"))
         (SERVING, worker(clients=Clients(True, True, False), installs=True), "openssl has no"),
         (broker(process=requiring("internal")), broker(clients=OLD_JAVA), "still require it"),
         (broker(process=requiring("client")), worker(Process(), OLD_JAVA), "still require it"),
+        (broker("client"), worker(Process(), in_run=False), "stopped and outside --limit"),
     ],
 )
 def test_a_run_that_locks_a_host_out_is_refused(first, second, said):
@@ -78,12 +79,25 @@ def test_a_run_that_locks_a_host_out_is_refused(first, second, said):
         [SERVING, worker(CLASSICAL)],
         [broker(process=requiring("client")), worker(CLASSICAL, OLD_JAVA)],
         [broker(clients=OLD_JAVA)] * 2,
+        [SERVING, worker(Process(), in_run=False)],
+        [SERVING, worker(CLASSICAL, in_run=False)],
     ],
     ids=["new", "no peer uses it", "killed half way", "unaffected worker", "repair by Java",
-         "repair by any", "last step back"],
+         "repair by any", "last step back", "stopped later", "locked out before"],
 )  # fmt: skip
 def test_other_runs_go_ahead(peers):
     assert problems(dict(zip("ab", peers, strict=True))) == []
+
+
+def test_a_repair_does_not_lock_out_a_host_outside_the_limit():
+    peers = {
+        "a": broker("internal", process=requiring("internal")),
+        "b": broker("internal", process=CLASSICAL),
+        "c": broker("internal", process=CLASSICAL, in_run=False),
+    }
+    (line,) = problems(peers)
+    assert line.startswith("c: ") and "would lock it out" in line
+    assert problems(peers | {"c": peers["b"]}) == []
 
 
 def test_a_process_says_what_it_does(tmp_path):

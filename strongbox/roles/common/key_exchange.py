@@ -6,7 +6,8 @@ and its client offers no hybrid group. A rolling restart mixes old and new proce
 1. The Java of a host that has or uses a hybrid listener must offer a hybrid group.
 2. So must Python and openssl on every host: health checks use them, and in a verification every
    host connects to every port.
-3. A listener becomes hybrid-only only when the running processes that use it offer a hybrid group.
+3. A listener becomes hybrid-only only when the running processes that use it offer a hybrid group,
+   and the stopped ones are in the run, which gives them the declared Java.
 4. A host changes to a Java without one only when no running listener that it uses requires one.
 """
 
@@ -51,7 +52,7 @@ class Listeners:
 
     :param declared: declared hybrid.
     :param enforced: hybrid-only in at least one running process.
-    :param tightened: declared hybrid, and still open to classical clients in a running process.
+    :param tightened: declared hybrid, and still open in a process that the run will restart.
     :param complete: enforced, and open only in processes that it locks out itself.
     """
 
@@ -72,7 +73,7 @@ class Listeners:
         def named(names: Collection[str]) -> dict[str, str]:
             return {name: key for name, key in settings.items() if name in names}
 
-        tightened = declared & open_in(peer for peer in peers if peer.process.running)
+        tightened = declared & open_in(it for it in peers if it.process.running and it.in_run)
         complete = enforced - open_in(peer for peer in peers if peer.process.offers)
         return cls(named(declared), named(enforced), named(tightened), complete)
 
@@ -96,8 +97,11 @@ def problems_of(peer: Peer, listeners: Listeners) -> Iterator[str]:
         )
     java = _java_problem(peer)
     needed = _settings(listeners.declared, [*peer.hybrid, *peer.uses])
-    # A process that a listener already locks out everywhere can only gain from a restart.
-    coming = _settings(listeners.declared, {*peer.uses} - {*listeners.complete})
+    # A process that a listener already locks out can only gain from a restart. One that the run
+    # leaves alone would lose the peers that are still open.
+    exempt = {*listeners.complete} - {*(() if peer.in_run else listeners.tightened)}
+    coming = _settings(listeners.declared, {*peer.uses} - exempt)
+    tightened = _settings(listeners.tightened, peer.uses)
     still = _settings(listeners.enforced, peer.uses)
     is_classical = peer.process.running and not peer.process.offers
     if java and needed:
@@ -110,6 +114,11 @@ def problems_of(peer: Peer, listeners: Listeners) -> Iterator[str]:
             "the running service offers no hybrid key exchange, so the first server to restart "
             f"with {coming} = 'hybrid' would lock it out: first restart it on the new Java, in a "
             f"run that changes common_java and keeps 'any'; {_HELP}"
+        )
+    elif tightened and not (peer.process.running or peer.in_run):
+        yield (
+            "the service is stopped and outside --limit, so it may start on an older Java, which "
+            f"{tightened} = 'hybrid' would lock out: include the host in the run; {_HELP}"
         )
     elif java and still and peer.in_run and not is_classical:
         yield (
