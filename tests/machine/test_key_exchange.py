@@ -1,0 +1,52 @@
+"""Kafka's TLS engine factories on a Java without hybrid key exchange."""
+
+import datetime
+
+import pytest
+
+from strongbox.roles.common.host import key_exchange
+from strongbox.roles.tls import leaf
+from tests.machine.test_access import CLUSTER, NAME, Java, libs, make_cluster, ours, stored
+from tests.speed import HANGS_S, JAVA
+
+__all__ = ["libs", "ours"]
+_CONFIGURE = """\
+import java.util.Map;
+import org.apache.kafka.common.security.auth.SslEngineFactory;
+
+class Configure {
+    public static void main(String[] given) throws Exception {
+        var configs = new org.apache.kafka.common.config.ConfigDef().withClientSslSupport().parse(Map.of(
+                "ssl.keystore.type", "PEM", "ssl.keystore.location", given[1],
+                "ssl.truststore.type", "PEM", "ssl.truststore.location", given[2]));
+        var factory = (SslEngineFactory) Class.forName(given[0]).getConstructor().newInstance();
+        factory.configure(configs);
+        System.out.println(String.join(",", factory.createServerSslEngine("peer", 1).getEnabledProtocols()));
+    }
+}
+"""  # noqa: E501
+
+
+def configure(ours, folder, factory):
+    """Return the exit code, the output and what a run would learn about the process."""
+    if key_exchange.clients(JAVA[0]).java:
+        pytest.skip("needs a Java without hybrid key exchange")
+    authorities = make_cluster(datetime.datetime.now(datetime.UTC))
+    store = stored(str(folder / "internal"), leaf.broker_internal(CLUSTER, NAME), authorities)
+    (folder / "Configure.java").write_text(_CONFIGURE)
+    with Java(folder, ours) as java:
+        java.start("Configure.java", f"strongbox.{factory}", store.keystore, store.truststore)
+        code = java.processes[0].wait(HANGS_S)
+    return code, java.console.read_text(), [path.name for path in java.run.glob("hybrid-*")]
+
+
+def test_the_default_keeps_its_protocols_and_records_no_hybrid_group(ours, tmp_path):
+    code, said, recorded = configure(ours, tmp_path, "RenewedTls$OfPeers")
+    assert (code, recorded) == (0, []), said
+    assert "TLSv1.2" in said and "TLSv1.3" in said
+
+
+def test_a_hybrid_listener_does_not_start(ours, tmp_path):
+    code, said, recorded = configure(ours, tmp_path, "HybridTls$OfPeers")
+    assert (code, recorded) == (1, []), said
+    assert "has no hybrid key exchange (X25519MLKEM768), which a listener requires" in said
