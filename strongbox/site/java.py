@@ -1,0 +1,66 @@
+"""Lets one run install a Java and change to it, but never restart a service without one."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterable
+from typing import Any
+
+from pyinfra import host, state
+from pyinfra.api.command import StringCommand
+from pyinfra.api.exceptions import OperationError
+from pyinfra.api.operation import operation
+
+from strongbox.roles.common.host import java as on_host
+from strongbox.roles.common.operations import Commands, base_question, changing, known, refuse
+from strongbox.roles.common.part import Part
+from strongbox.roles.common.readings import Question, ask, question, recall
+
+_WHAT = "whether common_java exists"
+
+
+class NewJava(Part):
+    @property
+    def questions(self) -> Iterable[Question[Any]]:
+        return (self._question,)
+
+    @property
+    def obstacles(self) -> Iterable[Callable[[], object]]:
+        return (self._refuse_unless_installed,)
+
+    def install(self) -> None:
+        if known(recall(self._question), _WHAT):
+            installed_java(
+                name="Host: test the new Java", java=self.here.java, asked=self._question
+            )
+
+    @property
+    def _question(self) -> Question[bool]:
+        node = self.here.node
+        return question(on_host.is_missing_for_restart, node.unit, node.common.java, blank=False)
+
+    def _refuse_unless_installed(self) -> None:
+        if known(recall(self._question), _WHAT):
+            base = base_question(self.here.base.packages, self.here.base.accounts)
+            missing, _ = known(recall(base), "installed packages")
+            if not missing:
+                raise OperationError(f"{self.here.name}: {_problem(self.here.java)}")
+
+
+@operation()
+def installed_java(java: str, asked: Question[bool]) -> Commands:
+    """
+    Stops the run unless its packages have installed the launcher.
+
+    + java: path of the launcher
+    """
+    changing(f"test that {java} was installed")
+    if state.is_executing and known(ask(asked, host.name), _WHAT):
+        raise refuse(_problem(java))
+    yield StringCommand(":")
+
+
+def _problem(java: str) -> str:
+    return (
+        f"{java} (common_java) does not exist, so the service could not restart: correct the "
+        "path, or add its package to common_packages"
+    )

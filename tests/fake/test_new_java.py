@@ -1,0 +1,48 @@
+"""One run may install a Java and change to it, but no service restarts without one."""
+
+import sys
+
+from strongbox.roles.common.facts import END
+from strongbox.roles.common.host.java import is_missing_for_restart
+from tests.answers import answer
+from tests.fake.conftest import ended
+
+DEPLOY = """
+from pyinfra import host, state
+from strongbox.roles.common.session import begin
+from strongbox.site import java, site
+
+begin()
+part = site(state.strongbox_cluster, host.name).part(java.NewJava)
+for obstacle in part.obstacles:
+    obstacle()
+part.install()
+"""
+MISSING = "zk2: /usr/bin/java (common_java) does not exist"
+
+
+def run(inventory, pyinfra, tmp_path, option, *missing):
+    for name in (f"{kind}{number}" for kind in ("zk", "kafka") for number in (1, 2, 3)):
+        inventory.data(name)["fake_responses"] = {
+            "java.is_missing_for_restart": answer(name == "zk2"),
+            "dpkg-query": [*missing, END],
+        }
+    (tmp_path / "step.py").write_text(DEPLOY)
+    return pyinfra(inventory, str(tmp_path / "step.py"), option)
+
+
+def test_a_java_that_no_package_installs_is_refused(inventory, pyinfra, tmp_path):
+    ended(run(inventory, pyinfra, tmp_path, "--dry"), 1, MISSING)
+
+
+def test_a_java_that_the_run_may_install_is_tested_afterwards(inventory, pyinfra, tmp_path):
+    package = "missing openjdk-21-jre-headless"
+    ended(run(inventory, pyinfra, tmp_path, "--dry", package), 0, "test that /usr/bin/java was")
+    ended(run(inventory, pyinfra, tmp_path, "-y", package), 1, MISSING)
+
+
+def test_only_a_running_service_counts(tmp_path):
+    assert not is_missing_for_restart("kafka", "/nonexistent/java", str(tmp_path))
+    (tmp_path / "strongbox-kafka").mkdir()
+    assert is_missing_for_restart("kafka", "/nonexistent/java", str(tmp_path))
+    assert not is_missing_for_restart("kafka", sys.executable, str(tmp_path))
