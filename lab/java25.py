@@ -15,7 +15,8 @@ PACKAGE = "openjdk-25-jre-headless"
 JAVA = "/usr/lib/jvm/java-25-openjdk-amd64/bin/java"
 #: Settings with which a run installs and uses it.
 SETTINGS = {"common_packages": [PACKAGE, "openssl", "curl", "python3"], "common_java": JAVA}
-_MIRROR = """set -e; mkdir -p /srv/mirror; cd /srv/mirror; cat >java.deb
+# The image has no manual pages, and the package cannot be configured without their folder.
+_MIRROR = """set -e; mkdir -p /srv/mirror /usr/share/man/man1; cd /srv/mirror; cat >java.deb
 { dpkg-deb --field java.deb; echo Filename: ./java.deb; echo Size: $(stat -c %s java.deb)
 echo SHA256: $(sha256sum <java.deb | cut -c1-64); } >Packages
 rm -rf /etc/apt/sources.list.d/*; echo "deb [trusted=yes] file:/srv/mirror ./" >/etc/apt/sources.list"""  # noqa: E501

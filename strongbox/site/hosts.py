@@ -65,6 +65,7 @@ from strongbox.roles.volumes.operations import was_closed
 from strongbox.roles.volumes.part import OpensAtBoot, Volumes
 from strongbox.roles.zookeeper.files import ZookeeperHost
 from strongbox.site import connect, connectors, controller, kafka, parts, zookeeper
+from strongbox.site.java import NewJava
 from strongbox.site.key_exchange import HybridKeyExchange
 
 Managed = Sequence[ManagedDirectory | ManagedFile]
@@ -100,7 +101,7 @@ def service_of(node: Node) -> Service:
 #: What adds to a host, in the order of its files. A further role with a ``part.py`` is a line here.
 PARTS: tuple[type[Part], ...] = (
     Software, Hardening, RunningService, Metadata, RestPort, Volumes, OpensAtBoot, Metrics, Audit,
-    Certificates, Messages, Access, Connectors, Patches, Logs, Command, OwnRules,
+    Certificates, Messages, Access, Connectors, Patches, Logs, Command, OwnRules, NewJava,
     OidcApplications, HybridKeyExchange, Racks, CertificateAssets, LoginAssets, SiemAssets, Ssh,
     KeyAges,
 )  # fmt: skip

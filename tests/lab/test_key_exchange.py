@@ -11,6 +11,7 @@ import pytest
 from lab import java25
 from tests.examples import takes_long
 from tests.lab.conftest import Cluster, changed, lab_beside, nothing_lost, provisioned, said, serves
+from tests.lab.test_rotation import AT_ONCE, rotate
 from tests.lab.test_verify import answers, verify
 
 pytestmark = takes_long
@@ -18,11 +19,28 @@ JAVA_21 = "/usr/lib/jvm/java-21-openjdk-amd64/bin/java"
 LISTENERS = ("controller_key_exchange", "kafka_internal_key_exchange", "kafka_client_key_exchange")
 HYBRID = java25.SETTINGS | dict.fromkeys(LISTENERS, "hybrid")
 CLASSICAL = "openssl s_client -groups X25519 -connect localhost:{} </dev/null 2>&1 || :"
+PORTS = (("kafka1", 9093), ("kafka2", 9094), ("controller1", 9096))
+# Kafka's own Java client, as kafka-cli starts it, on the Java without hybrid groups.
+ON_JAVA_21 = f"""sed 's#{java25.JAVA}#{JAVA_21}#' $(command -v kafka-cli) >/opt/cli
+chmod 755 /opt/cli; /opt/cli topics --list 2>&1; echo exit code $?; rm /opt/cli"""
 
 
 def data(settings: dict[str, object]) -> list[str]:
     values = {name: it if isinstance(it, str) else json.dumps(it) for name, it in settings.items()}
     return [word for name, value in values.items() for word in ("--data", f"{name}={value}")]
+
+
+def assert_classical_is_refused(hosts: Cluster) -> None:
+    for host, port in PORTS:
+        told = hosts.ssh(host, CLASSICAL.format(port))
+        assert "alert" in told and "BEGIN CERTIFICATE" not in told, told
+
+
+def certificates(hosts: Cluster) -> set[str]:
+    """Return the serial numbers that the ports present in a hybrid handshake."""
+    script = "openssl s_client -groups X25519MLKEM768 -connect localhost:{} </dev/null 2>&1"
+    script += " | openssl x509 -noout -serial"
+    return {hosts.ssh(host, script.format(port)) for host, port in PORTS}
 
 
 @pytest.fixture(scope="module")
@@ -34,6 +52,7 @@ def hosts(ready) -> Iterator[Cluster]:
 
 
 def test_one_run_for_both_steps_is_refused(hosts: Cluster) -> None:
+    assert set(hosts.everywhere(". /etc/os-release; echo $VERSION_ID").values()) == {"13\n"}
     before = hosts.pids()
     message = said(hosts.pyinfra("-y", *data(HYBRID)))
     assert "kafka1, kafka2: the running service offers no hybrid key exchange" in message
@@ -41,10 +60,17 @@ def test_one_run_for_both_steps_is_refused(hosts: Cluster) -> None:
     assert hosts.pids() == before
 
 
+def test_a_java_that_no_package_installs_is_refused(hosts: Cluster) -> None:
+    message = said(hosts.pyinfra("-y", *data({"common_java": java25.JAVA})))
+    assert f"controller1: {java25.JAVA} (common_java) does not exist" in message
+    assert "Nothing was changed" in message
+
+
 def test_two_runs_lose_no_message(hosts: Cluster, tmp_path: Path) -> None:
     with hosts.under_load("hybrid", tmp_path / "done", rate=50) as report:
         hosts.site(*data(java25.SETTINGS))
-        assert "BEGIN CERTIFICATE" in hosts.ssh("kafka1", CLASSICAL.format(9094))
+        for host, port in PORTS:
+            assert "BEGIN CERTIFICATE" in hosts.ssh(host, CLASSICAL.format(port))
         hosts.site(*data(HYBRID))
     nothing_lost(report)
 
@@ -52,9 +78,25 @@ def test_two_runs_lose_no_message(hosts: Cluster, tmp_path: Path) -> None:
 def test_librdkafka_and_java_connect_and_a_classical_client_is_refused(hosts: Cluster) -> None:
     serves(hosts)
     assert "hybrid" in hosts.kafka("topics", "--list")
-    for host, port in (("kafka1", 9093), ("kafka2", 9094), ("controller1", 9096)):
-        told = hosts.ssh(host, CLASSICAL.format(port))
-        assert "alert" in told and "BEGIN CERTIFICATE" not in told, told
+    assert_classical_is_refused(hosts)
+    told = hosts.ssh("kafka1", ON_JAVA_21)
+    assert "SSL handshake failed" in told and "exit code 1" in told, told
+
+
+def test_a_resumed_session_needs_a_hybrid_group_too(hosts: Cluster) -> None:
+    key = "/srv/strongbox/kafka/tls/internal.pem"
+    client = f"openssl s_client -connect localhost:9093 -cert {key} -key {key}"
+    resume = f"{client} -sess_in $file -allow_no_dhe_kex </dev/null 2>&1 -groups"
+    told = hosts.ssh(
+        "kafka1",
+        f"""file=$(mktemp -p /run); trap 'rm $file' EXIT
+        for _ in $(seq 600); do [ -s $file ] || sleep 0.1; done | {client} -sess_out $file >&2
+        for group in X25519MLKEM768 X25519 X25519MLKEM768; do {resume} $group; echo @; done""",
+    )
+    # Java 25.0.5 was seen to resume only from the second use of a ticket.
+    _, classical, hybrid, _ = told.split("\n@\n")
+    assert "alert" in classical and "Reused" not in classical, told
+    assert "Reused" in hybrid and "group: X25519MLKEM768" in hybrid, told
 
 
 def test_check_py_explains_a_refused_java(hosts: Cluster) -> None:
@@ -68,6 +110,14 @@ def test_check_py_explains_a_refused_java(hosts: Cluster) -> None:
         assert f"{verdict}  key exchange: the listener accepts only hybrid" in told, told
 
 
+def test_renewed_certificates_are_loaded_and_the_ports_stay_hybrid_only(hosts: Cluster) -> None:
+    pids, before = hosts.pids(), certificates(hosts)
+    rotate(hosts, *data(HYBRID), "--data", "rotate=leaf", *AT_ONCE)
+    assert not certificates(hosts) & before
+    assert hosts.pids() == pids
+    assert_classical_is_refused(hosts)
+
+
 def test_the_report_says_hybrid_only(hosts: Cluster) -> None:
     report, _ = verify(hosts, *data(HYBRID))
     assert answers(report, "finding") == answers(report, "could not tell") == {}
@@ -76,6 +126,7 @@ def test_the_report_says_hybrid_only(hosts: Cluster) -> None:
     assert {host for check, host in held if check == "wire.hybrid"} == {*hosts.hosts}
     listed = {it["id"]: it.get("key_exchange") for it in report["inventory"]["assets"]}
     assert (listed["tls-1.3-kafka1:9093"], listed["ssh-kafka1"]) == ("hybrid only", "classical")
+    assert {listed[f"tls-1.3-{host}:{port}"] for host, port in PORTS} == {"hybrid only"}
 
 
 def test_a_second_run_changes_nothing(hosts: Cluster) -> None:

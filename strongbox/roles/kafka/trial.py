@@ -41,7 +41,9 @@ class Verdict(Fact[str]):
             'case $said in *"Found log director"*) ;; *) printf "%s\\n" "$said" ;; esac'
         )
         return StringCommand(
-            f"[ ! -d {software}/libs ] || TMPDIR={folder} setpriv --reuid={USER} --regid={USER}",
+            # The run may install either. site/java.py refuses a Java that it does not install.
+            f"[ ! -d {software}/libs ] || ! command -v {node.common.java} >/dev/null ||",
+            f"TMPDIR={folder} setpriv --reuid={USER} --regid={USER}",
             "--init-groups --no-new-privs --bounding-set=-all --inh-caps=-all sh -c",
             QuoteString(f"umask 077; {script}"), f"; echo; echo {END}",
         )  # fmt: skip
