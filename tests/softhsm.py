@@ -2,6 +2,17 @@
 
 import subprocess
 
+from cryptography.hazmat.primitives.serialization import (
+    Encoding,
+    NoEncryption,
+    PrivateFormat,
+    PublicFormat,
+)
+from pkcs11 import Attribute
+from pkcs11.util import ec
+
+from strongbox.roles.tls.key_services.pkcs11 import _id
+
 LIBRARY = "/usr/lib/softhsm/libsofthsm2.so"
 PIN = "a-pin-for-tests"
 
@@ -20,3 +31,22 @@ def new_token(folder, monkeypatch):
     words = ["--init-token", "--free", "--label", "kafka", "--pin", PIN, "--so-pin", "so-pin"]
     subprocess.run(["softhsm2-util", *words], check=True, capture_output=True)
     return {"pkcs11": LIBRARY, "token": "kafka", "pin_file": secret_file(folder / "pin", PIN)}
+
+
+def destroy(token, name):
+    """Destroy both halves of a key, in the session of a `Token` that has logged in."""
+    for item in list(token._session.get_objects({Attribute.LABEL: name})):
+        item.destroy()
+
+
+def import_key(token, name, key, halves=("private", "public")):
+    """Store an EC key under that name, as whoever has the PIN can."""
+    private = key.private_bytes(Encoding.DER, PrivateFormat.TraditionalOpenSSL, NoEncryption())
+    public = key.public_key().public_bytes(Encoding.DER, PublicFormat.SubjectPublicKeyInfo)
+    templates = {
+        "private": ec.decode_ec_private_key(private) | {Attribute.SIGN: True},
+        "public": ec.decode_ec_public_key(public),
+    }
+    named = {Attribute.LABEL: name, Attribute.ID: _id(name), Attribute.TOKEN: True}
+    for half in halves:
+        token._session.create_object(templates[half] | named)

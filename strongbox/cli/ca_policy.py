@@ -27,3 +27,10 @@ def ca_policy(inventory: str) -> None:
             "KMS, set tls_ca_key_service (strongbox help ca-keys)"
         )
     click.echo(connect(service).policy(cluster.name))
+    if service.aws_kms:  # JSON has no comments
+        click.echo(
+            "Create each of these with `aws iam create-policy --policy-name NAME --policy-document "
+            "JSON`. Attach -sign to the renewal timer's role, -read to the role that runs "
+            "deploys/verify.py, and both -sign and -create for `strongbox ca init` and rotate=ca.",
+            err=True,
+        )

@@ -19,8 +19,8 @@ def ca_sign(inventory: str, yes: bool) -> None:
 
     Run it after adding an external root, removing a writer's key, or resolving a merge conflict in
     a manifest. It lists what is not signed yet and asks for confirmation: whatever you confirm is
-    trusted from then on. Needs the CA passphrase, and never signs a CA whose key the passphrase
-    does not decrypt. Contacts no host.
+    trusted from then on. Needs the CA passphrase, or the right to sign in tls_ca_key_service, and
+    never signs a CA whose key it cannot use. Contacts no host.
 
     \b
     Example:

@@ -1,128 +1,40 @@
 """CA keys in a real SoftHSM, a real OpenBao and moto's KMS."""
 
-import hashlib
+# ruff: noqa: F811 - imported fixtures
 import json
-import secrets
 import shutil
 from pathlib import Path
-from types import SimpleNamespace
 
-import pkcs11
-import pyrage
 import pytest
 
-from strongbox.roles.common.errors import OperatorError
+from strongbox.roles.common import files
 from strongbox.roles.custody import aws_kms
-from strongbox.roles.tls import authority, leaf, manifest, new_authority
-from strongbox.roles.tls.authority import Keyring, Stage
-from strongbox.roles.tls.key_check import check_ca_keys
+from strongbox.roles.tls import authority, keys, leaf, manifest, new_authority
+from strongbox.roles.tls.authority import Stage
 from strongbox.roles.tls.key_services import reference
 from strongbox.roles.tls.key_services.service import remote_key
-from strongbox.roles.tls.key_services.settings import connect
 from strongbox.roles.tls.keys import KeyType
 from strongbox.roles.tls.leaf import AuthorityName
 from strongbox.roles.tls.settings import TlsSettings
 from tests import softhsm, vault
 
-from .ca_directory import NOW, PASSPHRASE, load, plant, snapshot
+from .ca_directory import NOW, load, plant, snapshot
+from .ca_key_services import (  # noqa: F401
+    EVERYWHERE,
+    NAME,
+    SPEC,
+    Ca,
+    aws,
+    bao,
+    hsm,
+    killed,
+    new_process,
+    refused,
+    service,
+    transit,
+)
 from .test_messages_bundles import INVENTORY, ORDERS, site  # noqa: F401
-from .tls_support import CLUSTER, YEAR, FastAge
-
-NAME = AuthorityName.CLUSTER
-SPEC = leaf.broker_internal(CLUSTER, "kafka1")
-EVERYWHERE = pytest.mark.parametrize("service", ["hsm", "transit", "aws"], indirect=True)
-
-
-@pytest.fixture(autouse=True)
-def new_process(monkeypatch):
-    monkeypatch.setattr(pyrage, "passphrase", FastAge)
-    connect.cache_clear()
-    yield
-    connect.cache_clear()
-    pkcs11.unload(softhsm.LIBRARY)
-
-
-@pytest.fixture(scope="module")
-def bao(tmp_path_factory):
-    with vault.running(tmp_path_factory.mktemp("bao")) as server:
-        yield server
-
-
-@pytest.fixture
-def hsm(tmp_path, monkeypatch):
-    return softhsm.new_token(tmp_path, monkeypatch)
-
-
-@pytest.fixture
-def transit(bao, tmp_path):
-    token = softhsm.secret_file(tmp_path / "token", vault.ROOT)
-    return {"vault": "transit", "address": bao.address, "ca_file": str(bao.ca), "token_file": token}
-
-
-@pytest.fixture
-def aws(kms):
-    return {"aws_kms": "eu-central-1"}
-
-
-@pytest.fixture
-def service(request):
-    return request.getfixturevalue(request.param)
-
-
-class Ca:
-    """A CA directory with these settings. Only key files may ask for the passphrase."""
-
-    def __init__(self, parent, service, **more):
-        self.folder = parent / "ca" / CLUSTER
-        data = {"tls_ca_dir": str(parent / "ca"), "tls_ca_key_service": service}
-        self.settings = TlsSettings.load(data | more)
-        self.service = connect(self.settings.ca_key_service) if service else None
-
-    def keyring(self):
-        uses_files = self.settings.ca_old_key_files or not self.service
-        return Keyring(lambda: PASSPHRASE if uses_files else pytest.fail("read"), self.settings)
-
-    def init(self, **options):
-        names = [NAME, AuthorityName.CLIENTS]
-        new_authority.create(
-            self.folder.parent, CLUSTER, self.keyring(), NOW, names=names, **options
-        )
-        return self
-
-    @property
-    def current(self):
-        return load(self.folder).current(NAME, NOW)
-
-    def issue(self):
-        made = self.keyring().issue(SPEC, self.current, YEAR, NOW)
-        made.certificate.verify_directly_issued_by(self.current.certificate)
-
-    def announce(self, name=NAME, **options):
-        return new_authority.announce(load(self.folder), name, self.keyring(), NOW, **options)
-
-    def rotate(self):
-        for name in load(self.folder).generations:
-            new_authority.advance(self.announce(name), Stage.ISSUING)
-            new_authority.advance(load(self.folder).replaced(name)[0], Stage.RETIRED)
-
-    def manifest(self):
-        return manifest.load(load(self.folder), NAME, NOW)
-
-    def check(self):
-        return check_ca_keys(self.settings, CLUSTER)
-
-
-def refused(reason):
-    return pytest.raises(OperatorError, match=reason)
-
-
-def killed(monkeypatch, where, name, work):
-    def kill(*_, **__):
-        raise KeyboardInterrupt
-
-    with monkeypatch.context() as patch, pytest.raises(KeyboardInterrupt):
-        patch.setattr(where, name, kill)
-        work()
+from .tls_support import CLUSTER, YEAR
 
 
 @EVERYWHERE
@@ -139,11 +51,11 @@ def test_a_service_issues_and_the_directory_has_no_key(tmp_path, service, key_ty
 
 def test_a_ca_moves_through_all_services_and_back(tmp_path, hsm, transit, aws):
     ca = Ca(tmp_path, None).init()
-    assert ca.check().off and "can be exported with the passphrase" in str(ca.check().seen)
+    assert "files that the CA passphrase decrypts" in ca.check().off[0] and not ca.check().seen
     with refused("set tls_ca_old_key_files"):
         Ca(tmp_path, hsm).announce()
     ca = Ca(tmp_path, hsm, tls_ca_old_key_files=True)
-    assert "rotate this CA" in ca.check().wrong[0]
+    assert "can be exported with the passphrase: rotate this CA" in ca.check().wrong[0]
     ca.rotate()
     assert "key of a retired CA: remove it" in ca.check().wrong[0]
     for old, new in ((hsm, transit), (transit, aws), (aws, None)):
@@ -201,6 +113,7 @@ def test_no_pin_is_tried_on_the_last_attempt(tmp_path, hsm):
         Ca(tmp_path, hsm).init()
 
 
+@pytest.mark.filterwarnings("error::pytest.PytestUnraisableExceptionWarning")
 def test_a_closed_session_is_opened_again(tmp_path, hsm):
     ca = Ca(tmp_path, hsm).init()
     ca.service._session.close()
@@ -213,13 +126,18 @@ def test_a_closed_session_is_opened_again(tmp_path, hsm):
         ("hsm", {"token": "absent"}),
         ("hsm", {"pkcs11": "/absent.so"}),
         ("transit", {"address": "https://127.0.0.1:1"}),
+        ("aws", {"endpoint": "http://127.0.0.1:1"}),
     ],
     indirect=["service"],
 )
-def test_an_unreachable_service_changes_nothing(tmp_path, service, away):
+def test_an_unreachable_service_changes_nothing(tmp_path, service, away, monkeypatch):
+    monkeypatch.setattr(aws_kms, "ATTEMPTS", 1)
+    with refused("PKCS#11 token|transit engine|AWS KMS"):
+        Ca(tmp_path, service | away).init()
+    assert not snapshot(tmp_path / "ca")
     before = snapshot(Ca(tmp_path, service).init().folder)
     ca = Ca(tmp_path, service | away)
-    with refused("PKCS#11 token|transit engine"):
+    with refused("PKCS#11 token|transit engine|AWS KMS"):
         ca.announce()
     assert snapshot(ca.folder) == before
     assert ca.check().unclear and not ca.check().seen
@@ -235,7 +153,7 @@ def test_a_killed_command_is_finished(tmp_path, service, monkeypatch, caplog):
     killed(monkeypatch, new_authority, "self_signed", ca.announce)
     left = reference.read(ca.folder / "cluster-g2.key.json", CLUSTER)
     assert ca.announce().reference != left
-    assert ca.service.destroy_command(left.name) in caplog.text
+    assert ca.service.destroy_command(left.name, unfinished=True) in caplog.text
 
 
 @pytest.mark.parametrize(
@@ -291,12 +209,99 @@ def test_a_deleted_key_is_replaced_only_when_declared_lost(tmp_path, transit, ba
     ca.issue()
 
 
+def test_a_ca_goes_on_issuing_if_its_lost_successor_cannot_be_replaced(tmp_path, hsm, monkeypatch):
+    ca = Ca(tmp_path, hsm).init()
+    old, lost = ca.current, ca.announce()
+    softhsm.destroy(ca.service, lost.reference.name)
+    options = {"lost": [lost.id], "anchors": [old.certificate]}
+    killed(monkeypatch, ca.service, "create", lambda: ca.announce(**options))
+    ca.issue()
+    killed(monkeypatch, new_authority, "advance", lambda: ca.announce(**options))
+    ca.issue()
+    new = ca.announce(**options)
+    assert ca.manifest().prove(ca.keyring(), [old.certificate]).signers == [new]
+
+
+def test_a_second_loss_before_any_host_trusts_the_successor(tmp_path, hsm):
+    ca = Ca(tmp_path, hsm).init()
+    old = ca.current
+    shutil.copytree(ca.folder, tmp_path / "git")
+    options = {"lost": [old.id], "anchors": [old.certificate]}
+    new = ca.announce(**options)
+    for item in (old, new):
+        softhsm.destroy(ca.service, item.reference.name)
+    with refused("restore the CA directory from Git as it was before this rotation"):
+        ca.announce(lost=[old.id, new.id], anchors=[old.certificate])
+    shutil.rmtree(ca.folder)
+    shutil.copytree(tmp_path / "git", ca.folder)
+    new_authority.advance(ca.announce(**options), Stage.ISSUING)
+    ca.issue()
+
+
+def test_a_loss_is_not_recorded_over_another_commands_signature(tmp_path, hsm):
+    ca = Ca(tmp_path, hsm).init()
+    found, key = ca.manifest(), ca.keyring().key(ca.current)
+    with files.locked(ca.folder), refused("another command is signing"):
+        manifest.record_loss(found, [ca.current], {}, key)
+    manifest.add(load(ca.folder), NAME, ca.keyring(), NOW, {"output a b": ""})
+    with refused("another command is signing"):
+        manifest.record_loss(found, [ca.current], {}, key)
+
+
+def test_a_previous_manifest_hides_no_damage(tmp_path):
+    ca = Ca(tmp_path, None).init()
+    path = manifest.path_of(ca.folder, NAME)
+    shutil.copy(path, manifest.previous_path_of(ca.folder, NAME))
+    path.write_text("junk")
+    with refused("is damaged"):
+        ca.manifest()
+
+
+def test_a_key_that_was_imported_into_the_hsm_proves_no_ca(tmp_path, hsm):
+    ca = Ca(tmp_path, hsm).init()
+    found, old = ca.manifest(), ca.current
+    key = plant(ca.folder, NAME, 2, Stage.ANNOUNCED)
+    (ca.folder / "cluster-g2.key.age").unlink()
+    path = ca.folder / "cluster-g2.key.json"
+    named = reference.new(path, CLUSTER, "pkcs11")
+    path.write_bytes(named.encode())
+    softhsm.import_key(ca.service, named.name, key)
+    entries = manifest.generation_entries(load(ca.folder).successor(NAME))
+    manifest.record_loss(found, [old], entries, key)
+    with refused("was imported, so it does not prove cluster-g2.announced.crt"):
+        ca.manifest().prove(ca.keyring(), [old.certificate])
+
+
+def test_two_keys_of_one_name_in_the_hsm_are_refused(tmp_path, hsm):
+    ca = Ca(tmp_path, hsm).init()
+    softhsm.import_key(ca.service, ca.current.reference.name, keys.generate(KeyType.EC_P256))
+    with refused("has several keys named"):
+        ca.issue()
+    assert ca.check().seen.count == 1  # the session still works
+
+
+@pytest.mark.parametrize(
+    ("change", "reason"),
+    [
+        ({"token": "Kafka"}, r"'Kafka' is not among the tokens of .* \('kafka'\): correct 'token'"),
+        ({"pkcs11": "/absent.so"}, "the library /absent.so .* does not exist"),
+        ({"pin": "1234"}, "tls_ca_key_service: 'pin' is not a setting"),
+    ],
+)
+def test_a_mistake_in_the_hsm_settings_is_named(tmp_path, hsm, change, reason):
+    with refused(reason):
+        Ca(tmp_path, hsm | change).init()
+
+
 def test_a_forged_loss_proves_no_successor(tmp_path, hsm):
     ca = Ca(tmp_path, hsm).init()
     found, old = ca.manifest(), ca.current
     key = plant(ca.folder, NAME, 2, Stage.ANNOUNCED)
     entries = manifest.generation_entries(load(ca.folder).successor(NAME))
     manifest.record_loss(found, [old], entries, key)
+    with refused("cluster-g2.key.age is a key file"):
+        ca.manifest().prove(ca.keyring(), [old.certificate])
+    ca = Ca(tmp_path, hsm, tls_ca_old_key_files=True)
     with refused("cluster-g2.announced.crt"):
         ca.manifest().prove(ca.keyring(), [old.certificate])
 
@@ -314,27 +319,20 @@ def test_the_vault_policies_as_printed(tmp_path, transit, bao):
     creator = allowed("sign", "create").init()
     before = snapshot(creator.folder)
     allowed("sign").issue()
-    assert allowed("read").check().seen.count == 2
+    found = allowed("read").check()
+    assert found.seen.count == 2 and not (found.wrong or found.unclear)
+    key = creator.current.reference.name
     for denied in (
         allowed("sign").announce,
         allowed("read").issue,
         lambda: creator.service.create("strongbox_other_cluster-g1_0", KeyType.EC_P256),
-        lambda: creator.service._ask(
-            "keys", f"{creator.current.reference.name}/config", {"exportable": "true"}
-        ),
+        lambda: creator.service._ask("keys", f"{key}/config", {"exportable": "true"}),
+        lambda: creator.service._ask("keys", f"{key}0/import", {"ciphertext": "AAAA"}),
+        lambda: creator.service._ask("sign", key, {"input": "AAAA", "prehashed": "true"}),
     ):
         with refused("HTTP 403"):
             denied()
     assert snapshot(creator.folder) == before
-
-
-def test_kms_gets_a_digest_of_what_it_does_not_take_whole(tmp_path, aws, monkeypatch):
-    """moto's signatures of a digest do not verify, so only the request is checked."""
-    sent, data = {}, secrets.token_bytes(4097)
-    stub = SimpleNamespace(sign=lambda **request: sent.update(request) or {"Signature": b""})
-    monkeypatch.setattr(aws_kms, "client", lambda *_: stub)
-    Ca(tmp_path, aws).service.sign("name", data, False)
-    assert (sent["MessageType"], sent["Message"]) == ("DIGEST", hashlib.sha256(data).digest())
 
 
 def test_the_stored_format_opens():
@@ -362,13 +360,29 @@ def test_bad_settings_are_refused(service):
         TlsSettings.load({"tls_ca_key_service": service})
 
 
-def test_commands_need_no_passphrase(site, tmp_path, hsm, monkeypatch):  # noqa: F811
+def test_two_declarations_share_no_login():
+    token = {"pkcs11": "/lib.so", "token": "a", "pin_file": "b"}
+    engine = {"vault": "transit", "address": "https://vault.test"}
+
+    def declare(new, **old):
+        TlsSettings.load({"tls_ca_key_service": new, "tls_ca_old_key_services": [new | old]})
+
+    with refused("declared twice"):
+        declare(token, pin_file="c")
+    with refused("would both be sent the secret in ~/.vault-token"):
+        declare(engine, address="https://old.test")
+    declare(token, token="old")
+    declare(engine, vault="old")
+    declare(engine, address="https://old.test", token_file="old")
+
+
+def test_commands_need_no_passphrase(site, tmp_path, hsm, monkeypatch):
     shutil.rmtree("ca")
     site.settings |= {"tls_ca_key_service": hsm, "metrics_port": 9100}
     site.declare(orders=ORDERS)
     monkeypatch.setattr(authority, "read", lambda _: pytest.fail("the passphrase was read"))
     for command, said in {
-        "ca init": "in the pkcs11 key service",
+        "ca init": "clients-g1: key strongbox_payments_clients-g1_",
         "ca show": "cluster-g1: key strongbox_payments_cluster-g1_",
         "ca policy": "C_Sign",
         "client payments": "",  # a writer, whose key is signed into the manifest

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator
+from collections.abc import Iterator, Sequence
 from dataclasses import replace
 
 from cryptography import x509
@@ -18,6 +18,8 @@ from strongbox.roles.tls import authority, findings, identities
 from strongbox.roles.tls.authority import Authorities, Authority, Stage
 from strongbox.roles.tls.certificates import HostCertificates
 from strongbox.roles.tls.facts import HostStores
+from strongbox.roles.tls.key_services.reference import PLACES
+from strongbox.roles.tls.key_services.settings import KeyServiceSettings
 from strongbox.roles.tls.leaf import common_name
 from strongbox.roles.tls.overview import RENEW
 from strongbox.roles.tls.reading import found
@@ -30,9 +32,19 @@ _SIGNATURES = {
 }
 
 
-def ca_key_protection(ca: Authority) -> str:
-    """Return what protects a CA's private key."""
-    return "the CA passphrase (age, scrypt)"
+def ca_key_place(ca: Authority) -> str:
+    """Return where a CA's private key is stored."""
+    if not ca.reference:
+        return f"CA directory, {ca.key_path.name}"
+    return f"key {ca.reference.name} in {PLACES[ca.reference.kind]}"
+
+
+def ca_key_protection(ca: Authority, declared: Sequence[KeyServiceSettings] = ()) -> str:
+    """Return what protects a CA's private key. Contacts no service: `key_check` does that."""
+    if not ca.reference:
+        return "the CA passphrase (age, scrypt)"
+    access = "PIN" if ca.reference.kind == "pkcs11" else "policies"
+    return f"the {access} of {ca.reference.place(declared)}"
 
 
 def certificate_asset(
@@ -104,13 +116,15 @@ def of_stores(
         raise CouldNotLook(f"keystore {', '.join(unreadable)} is missing or cannot be read")
 
 
-def of_authorities(authorities: Authorities) -> Iterator[Certificate]:
+def of_authorities(
+    authorities: Authorities, services: Sequence[KeyServiceSettings] = ()
+) -> Iterator[Certificate]:
     """List the generations that are trusted. A retired one is not."""
     for ca in authorities.all():
         if ca.stage is not Stage.RETIRED:
             asset = certificate_asset(
                 ca.certificate, f"CA {ca.name} g{ca.generation}", "signs certificates",
-                "CA directory", ca_key_protection(ca),
+                ca_key_place(ca), ca_key_protection(ca, services),
             )  # fmt: skip
             rotation = f"{RENEW} --data rotate=ca --data rotate_ca={ca.name}"
             if authorities.replacing(ca.name):  # with rotate=ca, a repeated run would start another
@@ -143,7 +157,7 @@ class CertificateAssets(Part):
         certificates = self.here.certificates
         authorities = authority.load(certificates.settings.authority_dir, certificates.cluster)
         if self.here.lists_cluster_assets:
-            yield from of_authorities(authorities)
+            yield from of_authorities(authorities, certificates.settings.ca_key_services)
             yield from of_clients(authorities)
         yield from of_stores(
             certificates, found(certificates), authorities, self.here.file_protection

@@ -84,6 +84,10 @@ class WrongPassphrase(AuthorityError):
     """The passphrase does not open the key."""
 
 
+class KeyFileRefusedError(AuthorityError):
+    """A CA's key is a file, though the settings allow only key services."""
+
+
 class AlreadyThere(AuthorityError):
     """Nothing to make: authorities are never overwritten."""
 
@@ -367,9 +371,10 @@ class Keyring:
             key = authority.reference.open(self.services, authority.certificate.public_key())
             return key, key_label(path.parent.name, authority.name, authority.generation)
         if not self._accepts_files:
-            raise AuthorityError(
+            raise KeyFileRefusedError(
                 f"{path} is a key file, but tls_ca_key_service is set: if you are moving this CA "
-                "to the key service, set tls_ca_old_key_files = True until it is retired"
+                "to the key service, set tls_ca_old_key_files = True until it is retired. If the "
+                "move is complete, find out who changed the CA directory"
             )
         return open_labelled(path, self.passphrase())
 

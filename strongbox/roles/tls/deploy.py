@@ -86,7 +86,8 @@ def _authenticate(
     for item in unproven if options().dry and any(store.trusted for store in seen.values()) else ():
         logger.warning(
             f"{certificates.name}: no CA that it trusts has signed {item.path}: without --dry, the "
-            "run is refused unless the passphrase decrypts its key"
+            "run is refused unless "
+            + ("a key service has its key" if item.reference else "the passphrase decrypts its key")
         )
     return [own for own, _ in manifests]
 

@@ -1,11 +1,23 @@
-"""The check that reports where each CA key is, and whether it can be exported. Signs nothing."""
+"""The check that reports where each CA key is, and whether it can be exported."""
 
 from __future__ import annotations
+
+from collections.abc import Iterator, Sequence
 
 from strongbox.roles.common.claims import Check, CouldNotLook, Judgement, Observed
 from strongbox.roles.common.errors import OperatorError
 from strongbox.roles.tls import authority
 from strongbox.roles.tls.authority import Authority, Stage
+from strongbox.roles.tls.key_services.reference import KeyReference
+from strongbox.roles.tls.key_services.service import (
+    KeyInfo,
+    KeyMismatchError,
+    KeyService,
+    KeyServiceError,
+    name_prefix,
+    tested_key,
+)
+from strongbox.roles.tls.key_services.settings import connect
 from strongbox.roles.tls.settings import TlsSettings
 
 CA_KEYS = Check(
@@ -13,40 +25,108 @@ CA_KEYS = Check(
     "Every CA key was generated in an HSM or key service, and cannot be exported from it",
     ("SC-28(3)",),
 )
+_OFF = "tls_ca_key_service is not set, so CA keys are files that the CA passphrase decrypts"
+_ROTATE = "rotate this CA (`strongbox help ca-keys`)"
 
 
-def check_ca_keys(settings: TlsSettings, cluster: str) -> Judgement:
+def check_ca_keys(settings: TlsSettings, cluster: str, dry: bool = False) -> Judgement:
     try:
         generations = list(authority.load(settings.authority_dir, cluster).all())
     except OperatorError as error:
         raise CouldNotLook(str(error)) from None
-    wrong, unclear, seen = [], [], []
-    for item in generations:
-        if item.stage is Stage.RETIRED:
-            if settings.ca_key_service and not item.reference and item.key_path.exists():
-                wrong.append(f"{item.key_path} is the key of a retired CA: remove it")
+    used = [item for item in generations if item.stage is not Stage.RETIRED]
+    wrong = list(_files(settings, generations)) if settings.ca_key_service else []
+    unclear, seen = [], []
+    for item in used:
+        if not item.reference:
             continue
         try:
-            place, problems = _locate(item, settings)
+            place, problem = _locate(item, item.reference, settings, dry)
         except OperatorError as error:
             unclear.append(f"{item.id}: {error}")
             continue
-        line = f"{item.id}: {place} {' and '.join(problems) or 'cannot be exported'}"
-        if problems and (item.reference or settings.ca_key_service):
-            wrong.append(f"{line}: rotate this CA")
-        else:
-            seen.append(line)
-    off = [] if settings.ca_key_service else ["tls_ca_key_service is not set"]
+        (wrong if problem else seen).append(f"{item.id}: {place} {problem or 'cannot be exported'}")
+    for declared in settings.ca_key_services:
+        try:
+            is_old = declared != settings.ca_key_service
+            wrong += _other_keys(connect(declared), is_old, cluster, generations)
+        except OperatorError as error:
+            if not any(str(error) in line for line in unclear):
+                unclear.append(str(error))
+    off = [] if settings.ca_key_service else [_OFF]
     return Judgement(wrong, Observed(len(seen), "; ".join(seen)), unclear, off)
 
 
-def _locate(item: Authority, settings: TlsSettings) -> tuple[str, tuple[str, ...]]:
-    if not item.reference:
-        return f"the file {item.key_path.name}", ("can be exported with the passphrase",)
-    name = item.reference.name
-    for service in item.reference.services(settings.ca_key_services):
-        if found := service.find(name):
-            matches = found.public_key == item.certificate.public_key()
-            mismatch = () if matches else ("does not match the CA certificate",)
-            return f"the key {name} in {service}", (*found.exposure, *mismatch)
-    return f"the key {name}", ("is in no declared key service",)
+def _files(settings: TlsSettings, generations: Sequence[Authority]) -> Iterator[str]:
+    """Describe what the CA passphrase is still good for."""
+    files = [item for item in generations if not item.reference]
+    for item in files:
+        if item.stage is not Stage.RETIRED:
+            place = f"the file {item.key_path.name}"
+            yield f"{item.id}: {place} can be exported with the passphrase: {_ROTATE}"
+        elif item.key_path.exists():
+            yield f"{item.key_path} is the key of a retired CA: remove it"
+    if settings.ca_old_key_files and all(item.stage is Stage.RETIRED for item in files):
+        yield (
+            "tls_ca_old_key_files lets the former passphrase prove a new CA, though no CA in use "
+            "has a key file: remove this setting"
+        )
+
+
+def _locate(
+    item: Authority, held: KeyReference, settings: TlsSettings, dry: bool
+) -> tuple[str, str]:
+    """Return where a generation's key is, and what is wrong with it."""
+    for service in held.services(settings.ca_key_services):
+        if found := service.find(held.name):
+            place = f"the key {held.name} in {service}"
+            problems = [*found.exposure]
+            if not (found.unusable or _matches(item, service, held.name, found, dry)):
+                problems.append("does not match the CA certificate")
+            return place, f"{' and '.join(problems)}: {_ROTATE}" if problems else found.unusable
+    lost = "is in no declared key service: restore it, or replace it (`strongbox help ca-keys`)"
+    return f"the key {held.name}", lost
+
+
+def _matches(item: Authority, service: KeyService, name: str, found: KeyInfo, dry: bool) -> bool:
+    if found.public_key != item.certificate.public_key():
+        return False
+    if service.has_one_role:  # the public key is an object of its own, which the PIN can replace
+        if dry:
+            raise KeyServiceError(
+                f"only a test signature shows that {name} in {service} matches the CA "
+                "certificate, and a dry run signs nothing: run without --dry"
+            )
+        try:
+            tested_key(service, name, item.certificate.public_key())
+        except KeyMismatchError:
+            return False
+    return True
+
+
+def _other_keys(
+    service: KeyService, is_old: bool, cluster: str, generations: Sequence[Authority]
+) -> list[str]:
+    """Describe the keys that no CA in use owns. Each could be passed off as a new CA's."""
+    owners = {item.reference.name: item for item in generations if item.reference}
+    lines, is_used = [], False
+    for name in sorted(service.names(name_prefix(cluster))):
+        if name not in owners:
+            lines.append(
+                f"the key {name!r} in {service} belongs to no CA in the CA directory: get the "
+                "newest copy (git pull). If it is still reported, find out who created the key, "
+                "and destroy it unless another cluster of the same name uses it"
+            )
+        elif owners[name].stage is Stage.RETIRED:
+            lines.append(
+                f"the key of the retired CA {owners[name].id} is still in {service}: destroy it "
+                f"with: {service.destroy_command(name)}"
+            )
+        else:
+            is_used = True
+    if is_old and not is_used and not lines:
+        lines.append(
+            f"{service} can prove a new CA, though it has no key of a CA in use: remove it from "
+            "tls_ca_old_key_services"
+        )
+    return lines

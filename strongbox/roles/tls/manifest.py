@@ -33,11 +33,13 @@ from strongbox.roles.tls.authority import (
     Authorities,
     Authority,
     AuthorityError,
+    KeyFileRefusedError,
     Keyring,
     Stage,
     key_label,
 )
 from strongbox.roles.tls.identities import Identity
+from strongbox.roles.tls.key_services.service import KeyMissingError, service_of
 from strongbox.roles.tls.keys import PrivateKey
 from strongbox.roles.tls.leaf import AuthorityName
 from strongbox.roles.tls.statement import Statement
@@ -214,9 +216,18 @@ class Manifest:
         return self
 
     def prove_key(self, item: Authority, keyring: Keyring) -> None:
-        """Raise unless the passphrase decrypts a key that was created for this generation."""
+        """Raise unless the passphrase, or a key service, has a key made for this generation."""
         try:
             label = keyring.label(item)
+        except KeyMissingError as error:
+            if not self.lost:
+                raise
+            raise KeyMissingError(
+                f"{error}. If it was lost before the hosts trusted {item.id}, first restore the CA "
+                "directory from Git as it was before this rotation"
+            ) from None
+        except KeyFileRefusedError:
+            raise
         except AuthorityError as error:
             raise type(error)(
                 f"{error}. {item.path.name} is not trusted until its key can be decrypted. If the "
@@ -224,6 +235,16 @@ class Manifest:
             ) from None
         if label not in ("", key_label(self.authorities.cluster, self.name, item.generation)):
             raise ManifestError(f"{item.key_path} is a copy of another CA's key: {_RESTORE}")
+        # Otherwise whoever once had the PIN could import a key of their own, and use it later.
+        service = service_of(keyring.key(item))
+        if service and service.has_one_role and item.reference:
+            found = service.find(item.reference.name)
+            if found and found.exposure:
+                raise ManifestError(
+                    f"the key {item.reference.name} in {service} {' and '.join(found.exposure)}, "
+                    f"so it does not prove {item.path.name}: {_RESTORE}. If that CA is yours, "
+                    "replace it like a lost key (`strongbox help ca-keys`)"
+                )
 
     def write(self, entries: Iterable[str], signers: Iterable[PrivateKey]) -> None:
         write(self.authorities.folder, self.authorities.cluster, self.name, entries, signers)
@@ -235,12 +256,20 @@ def removed(path: Path) -> ManifestError:
 
 def read(authorities: Authorities, name: AuthorityName, now: datetime.datetime) -> Manifest:
     """Read a CA's manifest and verify its signatures, without comparing it with the directory."""
+    path, previous = path_of(authorities.folder, name), previous_path_of(authorities.folder, name)
     try:
-        return _read(path_of(authorities.folder, name), authorities, name, now)
+        return _read(path, authorities, name, now)
     except ManifestError:
-        if not (previous := previous_path_of(authorities.folder, name)).exists():
+        if not (previous.exists() and _records_loss(path)):
             raise
         return _read(previous, authorities, name, now)
+
+
+def _records_loss(path: Path) -> bool:
+    try:
+        return any(entry.startswith(_LOST) for entry in statement.parse(path.read_bytes()).entries)
+    except (OSError, ValueError):
+        return False
 
 
 def _read(
@@ -320,8 +349,7 @@ def update(
     :param successor: the key of a generation that is being created, which signs too.
     """
     # Two commands would each drop the entry that the other one adds.
-    busy = ManifestError(f"another command is signing {authorities.folder}: run this again")
-    with files.locked(authorities.folder, busy):
+    with files.locked(authorities.folder, _busy(authorities.folder)):
         manifest = load(authorities, name, now).prove(keyring)
         outputs: Iterable[str]
         if manifest.signed:
@@ -340,10 +368,17 @@ def record_loss(
     """Sign a proven manifest with the successor's *key* alone, listing the lost generations."""
     folder = found.authorities.folder
     outputs = set(found.outputs())
-    if found.signed:
-        outputs &= found.signed.entries
-        files.write(previous_path_of(folder, found.name), found.signed.encode(), 0o644)
-    found.write([*found.contents, *outputs, *map(_lost_entry, lost), *added], [key])
+    with files.locked(folder, _busy(folder)):
+        if read(found.authorities, found.name, found.now).signed != found.signed:
+            raise _busy(folder)
+        if found.signed:
+            outputs &= found.signed.entries
+            files.write(previous_path_of(folder, found.name), found.signed.encode(), 0o644)
+        found.write([*found.contents, *outputs, *map(_lost_entry, lost), *added], [key])
+
+
+def _busy(folder: Path) -> ManifestError:
+    return ManifestError(f"another command is signing {folder}: run this again")
 
 
 def add(

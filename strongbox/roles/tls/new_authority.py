@@ -119,11 +119,10 @@ def announce(
     """
     folder, cluster, keyring = authorities.folder, authorities.cluster, _keyring(passphrase)
     successor = authorities.successor(name)
+    issuing = authorities.newest(name, Stage.ISSUING)
     if successor and successor.id in lost:
         # Hosts may trust it already, so it is replaced like the generation before it.
-        advance(successor, Stage.ISSUING)
-        authorities, successor = load(folder.parent, cluster), None
-    issuing = authorities.newest(name, Stage.ISSUING)
+        issuing, successor = successor, None
     if successor and issuing.id not in lost:
         return successor
     gone = [item for item in authorities.generations[name] if item.id in lost]
@@ -138,6 +137,9 @@ def announce(
         entries = manifest.generation_entries(made)
         if issuing in gone:
             manifest.record_loss(found, gone, entries, key)
+            # Only now, so that the CA before it goes on issuing if no new key can be created.
+            if issuing.stage is not Stage.ISSUING:
+                advance(issuing, Stage.ISSUING)
         else:
             manifest.update(authorities, name, keyring, now, entries, key)
 

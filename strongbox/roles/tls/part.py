@@ -11,6 +11,7 @@ from strongbox.roles.common.operations import known, once
 from strongbox.roles.common.part import Part
 from strongbox.roles.common.plan import Kind
 from strongbox.roles.common.readings import Question, recall
+from strongbox.roles.common.session import options
 from strongbox.roles.tls import anchors, authority
 from strongbox.roles.tls.certificates import HostCertificates
 from strongbox.roles.tls.facts import CLOCK, stores_question
@@ -82,7 +83,7 @@ class Certificates(Part):
 
     def _ca_keys(self) -> Judgement:
         own = self.here.certificates
-        return once("CA keys", lambda: check_ca_keys(own.settings, own.cluster))
+        return once("CA keys", lambda: check_ca_keys(own.settings, own.cluster, options().dry))
 
     def _stores_seen(self) -> Observed:
         count = len(reading(self.here.certificates).decisions)

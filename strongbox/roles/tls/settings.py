@@ -12,7 +12,7 @@ from pydantic import AfterValidator, AliasChoices, BeforeValidator, Field, model
 from strongbox.roles.common.secret_source import Source, command_words
 from strongbox.roles.common.settings import Hostname, RoleSettings, Settings, disagreements
 from strongbox.roles.custody.vault.settings import ADDRESS
-from strongbox.roles.tls.key_services.settings import KeyServiceSettings
+from strongbox.roles.tls.key_services.settings import KeyServiceSettings, refuse_shared_logins
 from strongbox.roles.tls.keys import KeyType
 from strongbox.roles.tls.leaf import COMMON_NAME_LIMIT, AuthorityName
 from strongbox.roles.tls.passphrase import DEFAULT_VARIABLE
@@ -232,6 +232,7 @@ class TlsSettings(RoleSettings):
                 f"({self.authority_days}): a certificate cannot outlive its CA, so lower the "
                 "first or raise the second"
             )
+        refuse_shared_logins(self.ca_key_services)
         return self
 
     def signed_outside(self, authority: AuthorityName) -> bool:

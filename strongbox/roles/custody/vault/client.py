@@ -98,7 +98,7 @@ class VaultClient:
     def ask(self, path: str, body: Mapping[str, str] | None = None) -> dict[str, Any]:
         """The answer's data.
 
-        :param body: None to only read.
+        :param body: None to only read, or to list a path that ends in a slash.
         :raises CustodyAway: when it cannot be asked now.
         :raises CustodyError: when it cannot be asked at all.
         :raises VaultError: when it was asked.
@@ -183,7 +183,8 @@ class VaultClient:
         headers = {"X-Vault-Request": "true", "Content-Type": "application/json"}
         if token:
             headers["X-Vault-Token"] = token
-        method, content = ("GET", None) if body is None else ("POST", json.dumps(body))
+        read = "LIST" if path.endswith("/") else "GET"
+        method, content = (read, None) if body is None else ("POST", json.dumps(body))
         setting = f"{self._settings}address"
         settings = f"{setting} and {self._settings}ca_file"
         url = f"{self.address}/v1/{path}"

@@ -30,44 +30,69 @@ _PROPAGATION_S = 330  # AWS takes up to five minutes to authorize by a new key's
 _NOT_FOUND, _DENIED = "NotFoundException", "AccessDeniedException"
 _FIXES = {
     _DENIED: POLICY,
+    "ThrottlingException": "run again later",
     "DisabledException": "enable the key",
     "KMSInvalidStateException": "cancel the key's deletion, and enable it",
+}
+_STATES = {
+    "Disabled": "is disabled: enable it",
+    "PendingDeletion": "is pending deletion: cancel that, and enable it",
 }
 
 
 class AwsKms:
+    has_one_role = False
+
     def __init__(self, settings: KeyServiceSettings) -> None:
         self._region, self._endpoint = settings.aws_kms, settings.endpoint
-        self._new_until = 0.0
+        self._new_until: dict[str, float] = {}  # by name
 
     def __str__(self) -> str:
         return f"AWS KMS in {self._region}"
 
     def find(self, name: str) -> KeyInfo | None:
-        found = self._ask("describe_key", KeyId=f"alias/{name}")
+        found = self._ask("describe_key", name, KeyId=f"alias/{name}")
         if found is None:
             return None
         key = found["KeyMetadata"]
-        public = self._ask("get_public_key", KeyId=key["Arn"])
         exposure = ("was imported",) if key.get("Origin") == "EXTERNAL" else ()
+        unusable = _STATES.get(key.get("KeyState"), "")
+        if unusable or key.get("KeyUsage") != "SIGN_VERIFY":
+            return KeyInfo(None, exposure, unusable)
+        public = self._ask("get_public_key", name, KeyId=key["Arn"])
         return KeyInfo(load_der_public_key(public["PublicKey"]) if public else None, exposure)
+
+    def names(self, prefix: str) -> list[str]:
+        aliases, request = [], dict[str, str]()
+        while True:
+            page = self._ask("list_aliases", f"{prefix}*", **request)
+            aliases += [item["AliasName"].removeprefix("alias/") for item in page["Aliases"]]
+            if not page.get("Truncated"):
+                break
+            request = {"Marker": page["NextMarker"]}
+        own = {name: self.find(name) for name in aliases if name.startswith(prefix)}
+        return [
+            name for name, it in own.items() if it and it.unusable != _STATES["PendingDeletion"]
+        ]
 
     def create(self, name: str, key_type: KeyType) -> None:
         key = self._ask(
-            "create_key", KeyUsage="SIGN_VERIFY", Description=name,
+            "create_key", name, KeyUsage="SIGN_VERIFY", Origin="AWS_KMS", MultiRegion=False,
             KeySpec="RSA_3072" if key_type is KeyType.RSA_3072 else "ECC_NIST_P256",
-            Tags=[{"TagKey": _TAG, "TagValue": name}],
+            Description=name, Tags=[{"TagKey": _TAG, "TagValue": name}],
         )["KeyMetadata"]  # fmt: skip
-        self._new_until = time.monotonic() + _PROPAGATION_S
+        self._new_until[name] = time.monotonic() + _PROPAGATION_S
         try:
-            self._ask("create_alias", AliasName=f"alias/{name}", TargetKeyId=key["KeyId"])
+            alias = {"AliasName": f"alias/{name}", "TargetKeyId": key["KeyId"]}
+            if self._ask("create_alias", name, **alias) is None:
+                raise KeyServiceAwayError(f"{self} does not find the new key {name}: run again")
         except KeyServiceError as error:
             raise type(error)(f"{error}. The key {key['Arn']} stays unused: delete it") from None
 
     def sign(self, name: str, data: bytes, is_rsa: bool) -> bytes:
         fits = len(data) <= _LONGEST_MESSAGE
         found = self._ask(
-            "sign", KeyId=f"alias/{name}", MessageType="RAW" if fits else "DIGEST",
+            "sign", name, KeyId=f"alias/{name}", MessageType="RAW" if fits else "DIGEST",
             Message=data if fits else hashlib.sha256(data).digest(),
             SigningAlgorithm="RSASSA_PKCS1_V1_5_SHA_256" if is_rsa else "ECDSA_SHA_256",
         )  # fmt: skip
@@ -75,13 +100,19 @@ class AwsKms:
             raise missing(self, name)
         return bytes(found["Signature"])
 
-    def destroy_command(self, name: str) -> str:
-        # By tag, which also finds a key whose run was killed before it got its alias.
-        region = f"--region {self._region}"
+    def destroy_command(self, name: str, unfinished: bool = False) -> str:
+        where = f"--region {self._region}"
+        delete = f"aws kms schedule-key-deletion {where} --key-id"
+        if unfinished:  # it may lack its alias, and a repeated request can have created two
+            return (
+                f"for key in $(aws resourcegroupstaggingapi get-resources {where} "
+                f"--resource-type-filters kms --tag-filters Key={_TAG},Values={name} "
+                "--query 'ResourceTagMappingList[].ResourceARN' --output text); "
+                f'do {delete} "${{key##*/}}"; done'
+            )
         return (
-            f'aws kms schedule-key-deletion {region} --key-id "$(aws resourcegroupstaggingapi '
-            f"get-resources {region} --tag-filters Key={_TAG},Values={name} "
-            "--query 'ResourceTagMappingList[0].ResourceARN' --output text)\""
+            f'{delete} "$(aws kms describe-key {where} --key-id alias/{name} '
+            '--query KeyMetadata.KeyId --output text)"'
         )
 
     def policy(self, cluster: str) -> str:
@@ -89,18 +120,36 @@ class AwsKms:
         partition = {"cn": "aws-cn", "us-gov": "aws-us-gov"}.get(self._region.rsplit("-", 2)[0])
         arn = f"arn:{partition or 'aws'}:kms:{self._region}:*"
 
-        def allow(actions: str, resource: str, tag: str = "") -> dict[str, Any]:
+        def allow(actions: str, resource: str, condition: dict[str, Any]) -> dict[str, Any]:
             listed = [f"kms:{action}" for action in actions.split()]
-            condition = {"Condition": {"StringLike": {f"aws:{tag}/{_TAG}": names}}} if tag else {}
-            return {"Effect": "Allow", "Action": listed, "Resource": resource, **condition}
+            limits = {"Condition": condition} if condition else {}
+            return {"Effect": "Allow", "Action": listed, "Resource": resource, **limits}
 
+        own = {f"aws:ResourceTag/{_TAG}": names}
+        tags = {
+            "StringLike": {f"aws:RequestTag/{_TAG}": names},
+            "ForAllValues:StringEquals": {"aws:TagKeys": [_TAG]},
+        }
+        generated = {
+            "StringEquals": {"kms:KeyOrigin": "AWS_KMS", "kms:KeyUsage": "SIGN_VERIFY"},
+            "Bool": {"kms:MultiRegion": "false"},
+        }
+        # The tag grants the right to sign, so it must not be put on a key of somebody else's.
+        unclaimed = {
+            "StringLikeIfExists": own,
+            "ForAllValues:StringLike": {"kms:ResourceAliases": [f"alias/{names}"]},
+        }
         policies = {
-            "sign": [allow("Sign", f"{arn}:key/*", "ResourceTag")],
-            "read": [allow("DescribeKey GetPublicKey", f"{arn}:key/*", "ResourceTag")],
+            "sign": [allow("Sign", f"{arn}:key/*", {"StringLike": own})],
+            "read": [
+                allow("DescribeKey GetPublicKey", f"{arn}:key/*", {"StringLike": own}),
+                allow("ListAliases", "*", {}),
+            ],
             "create": [
-                allow("CreateKey TagResource", "*", "RequestTag"),
-                allow("CreateAlias", f"{arn}:alias/{names}"),
-                allow("CreateAlias DescribeKey GetPublicKey", f"{arn}:key/*", "ResourceTag"),
+                allow("CreateKey", "*", tags | generated),
+                allow("TagResource", "*", tags | unclaimed),
+                allow("CreateAlias", f"{arn}:alias/{names}", {}),
+                allow("CreateAlias DescribeKey GetPublicKey", f"{arn}:key/*", {"StringLike": own}),
             ],
         }
         documents = {
@@ -109,8 +158,8 @@ class AwsKms:
         }
         return json.dumps(documents, indent=2)
 
-    def _ask(self, operation: str, **request: Any) -> Any:
-        """Return the answer of KMS, or None if the key does not exist."""
+    def _ask(self, operation: str, name: str, **request: Any) -> Any:
+        """Return the answer of KMS about the key *name*, or None if that does not exist."""
         from botocore.exceptions import ClientError
 
         while True:
@@ -127,12 +176,14 @@ class AwsKms:
                     f"{self} could not be asked ({type(error).__name__}): check the network and "
                     "your AWS credentials, then run again"
                 ) from None
-            if code in (_NOT_FOUND, _DENIED) and time.monotonic() < self._new_until:
+            if code in (_NOT_FOUND, _DENIED) and time.monotonic() < self._new_until.get(name, 0):
                 time.sleep(2)
                 continue
             if code == _NOT_FOUND:
                 return None
             fix = _FIXES.get(code, "check your AWS credentials and CloudTrail, then run again")
-            kind = KeyServiceAwayError if status >= 500 else KeyServiceError
-            key = request.get("KeyId", "a new key")
-            raise kind(f"{self} refuses {operation} for {key} ({code}): {fix}")
+            kind = KeyServiceError
+            if status >= 500:
+                kind, fix = KeyServiceAwayError, "run again later"
+            action = operation.title().replace("_", "")
+            raise kind(f"{self} refuses kms:{action} for the key {name} ({code}): {fix}")

@@ -13,6 +13,7 @@ from strongbox.roles.tls import keys
 from strongbox.roles.tls.key_services import reference
 from strongbox.roles.tls.key_services.reference import KeyReference
 from strongbox.roles.tls.key_services.service import (
+    KeyService,
     KeyServiceAwayError,
     KeyServiceError,
     remote_key,
@@ -26,13 +27,15 @@ def create_key(
 ) -> tuple[KeyReference, PrivateKey]:
     """Create a key, or finish the one that *path* names. The file comes first, so that a killed
     command leaves no key without a record."""
-    service, resumes = connect(settings), path.exists()
-    named = (
-        reference.read(path, cluster) if resumes else reference.new(path, cluster, settings.kind)
-    )
-    if not resumes:
+    service = connect(settings)
+    if path.exists() and not service.find(reference.read(path, cluster).name):
+        set_aside(path, cluster, [settings])  # KMS may have it without its name
+    if path.exists():
+        named = reference.read(path, cluster)
+    else:
+        named = reference.new(path, cluster, settings.kind)
+        _require_reachable(service, named.name)
         files.write_new(path, named.encode(), 0o644)
-    if not (resumes and service.find(named.name)):
         try:
             service.create(named.name, key_type)
         except KeyServiceError as error:
@@ -42,12 +45,22 @@ def create_key(
     found = service.find(named.name)
     public_key = found.public_key if found else None
     if not found or not public_key or keys.type_of(public_key) is not key_type or found.exposure:
-        why = " and ".join(found.exposure if found else ()) or f"is not of type {key_type}"
+        why = " and ".join(found.exposure) if found else "is missing"
+        why = why or f"is not of type {key_type} or cannot sign"
         raise KeyServiceError(
             f"the key {named.name} in {service} {why}, so no CA is created with it: remove {path} "
             "and run again"
         )
     return named, remote_key(service, named.name, public_key)
+
+
+def _require_reachable(service: KeyService, name: str) -> None:
+    """Fail before a file is written. A refusal is left to the request that creates the key."""
+    try:
+        service.find(name)
+    except KeyServiceError as error:
+        if isinstance(error, KeyServiceAwayError):
+            raise
 
 
 def set_aside(path: Path, cluster: str, declared: Sequence[KeyServiceSettings]) -> None:
@@ -56,10 +69,15 @@ def set_aside(path: Path, cluster: str, declared: Sequence[KeyServiceSettings]) 
     path.rename(f"{path}.unused-{secrets.token_hex(4)}")
     logger.warning(
         f"an interrupted run may have left the unused key {unused.name}: "
-        f"{destroy_commands(unused, declared)}"
+        f"{destroy_commands(unused, declared, unfinished=True)}"
     )
 
 
-def destroy_commands(key: KeyReference, declared: Sequence[KeyServiceSettings]) -> str:
-    commands = [connect(it).destroy_command(key.name) for it in declared if it.kind == key.kind]
-    return f"destroy it with: {' or: '.join(commands) or f'the tools of its {key.kind} service'}"
+def destroy_commands(
+    key: KeyReference, declared: Sequence[KeyServiceSettings], unfinished: bool = False
+) -> str:
+    """Say how to destroy a key, with a command for each declared service that may have it."""
+    services = [connect(item) for item in declared if item.kind == key.kind]
+    if commands := [service.destroy_command(key.name, unfinished) for service in services]:
+        return f"destroy it with: {' or: '.join(commands)}"
+    return f"destroy {key.name} in {reference.PLACES[key.kind]}, if it still exists"

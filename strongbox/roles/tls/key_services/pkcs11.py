@@ -5,7 +5,9 @@ from __future__ import annotations
 import hashlib
 import shlex
 from collections.abc import Callable
+from contextlib import suppress
 from importlib import import_module
+from pathlib import Path
 from threading import RLock
 from typing import TYPE_CHECKING, Any, TypeVar
 
@@ -34,7 +36,8 @@ def _library() -> Any:
         return import_module("pkcs11")
     except ImportError:
         raise KeyServiceError(
-            "CA keys in an HSM need python-pkcs11: run pip install 'kafka-strongbox[pkcs11]'"
+            "CA keys in an HSM need python-pkcs11: run pip install python-pkcs11, and add it to "
+            "requirements.txt"
         ) from None
 
 
@@ -43,6 +46,8 @@ def _id(name: str) -> bytes:
 
 
 class Token:
+    has_one_role = True
+
     def __init__(self, settings: KeyServiceSettings) -> None:
         self._settings = settings
         self._lock = RLock()
@@ -73,6 +78,13 @@ class Token:
             return KeyInfo(load_der_public_key(encode(public)), exposure)
 
         return self._run(describe)
+
+    def names(self, prefix: str) -> list[str]:
+        def labels(p11: Any) -> list[str]:
+            found = self._session.get_objects({p11.Attribute.CLASS: p11.ObjectClass.PRIVATE_KEY})
+            return [key.label for key in list(found) if key.label.startswith(prefix)]
+
+        return self._run(labels)
 
     def create(self, name: str, key_type: KeyType) -> None:
         def generate(p11: Any) -> None:
@@ -106,7 +118,7 @@ class Token:
 
         return self._run(sign_digest)
 
-    def destroy_command(self, name: str) -> str:
+    def destroy_command(self, name: str, unfinished: bool = False) -> str:
         return shlex.join([
             "pkcs11-tool", "--module", self._settings.pkcs11, "--token-label", self._settings.token,
             "--login", "--delete-object", "--type", "privkey", "--id", _id(name).hex(),
@@ -114,16 +126,24 @@ class Token:
 
     def policy(self, cluster: str) -> str:
         return (
-            f"# PKCS#11 has no policies: give {cluster} {self} for itself.\n"
+            f"# PKCS#11 has no policies: the PIN allows everything in {self}, so use\n"
+            f"# that token only for the cluster {cluster}. It must allow these mechanisms.\n"
             "# To sign: C_Sign with CKM_ECDSA, or CKM_RSA_PKCS for RSA.\n"
             "# To create keys: CKM_EC_KEY_PAIR_GEN, or CKM_RSA_PKCS_KEY_PAIR_GEN for RSA."
         )
 
     def _object(self, kind: Any, name: str) -> Any:
-        try:
-            return self._session.get_key(kind, id=_id(name))
-        except _library().NoSuchKey:
-            return None
+        # By label too, so that no key can be used that `names` does not list. Not `get_key`,
+        # which leaves its search open, and the session blocked, if it finds several.
+        attribute = _library().Attribute
+        wanted = {attribute.CLASS: kind, attribute.ID: _id(name), attribute.LABEL: name}
+        found = list(self._session.get_objects(wanted))
+        if len(found) > 1:
+            raise KeyServiceError(
+                f"{self} has several keys named {name}: find out who added one, and remove it "
+                "with the HSM's own tools"
+            )
+        return found[0] if found else None
 
     def _run(self, work: Callable[[Any], T]) -> T:
         p11 = _library()
@@ -131,6 +151,9 @@ class Token:
             try:
                 try:
                     self._session = self._session or self._log_in(p11)
+                    # A search in a closed session would fail too, but prints a traceback later.
+                    with suppress(p11.RandomNoRNG, p11.FunctionNotSupported):
+                        self._session.generate_random(64)
                     return work(p11)
                 except (p11.SessionClosed, p11.SessionHandleInvalid):  # HSMs close idle sessions
                     self._session = None
@@ -151,15 +174,30 @@ class Token:
             self._refusal = error
             raise
 
-    def _open(self, p11: Any) -> Any:
-        settings = self._settings
+    def _token(self, p11: Any) -> Any:
+        path = self._settings.pkcs11
+        if not Path(path).is_file():
+            raise KeyServiceAwayError(
+                f"the library {path} for {self} does not exist: install the HSM's client, or "
+                "correct 'pkcs11'"
+            )
         try:
-            token = p11.lib(settings.pkcs11).get_token(token_label=settings.token)
+            library = p11.lib(path)
+            with suppress(p11.NoSuchToken):
+                return library.get_token(token_label=self._settings.token)
+            labels = ", ".join(repr(item.label) for item in library.get_tokens() if item.label)
         except (RuntimeError, OSError) as error:
             raise KeyServiceAwayError(
-                f"{self} is not available through {settings.pkcs11} ({type(error).__name__}): "
-                "check the library's path, the token's label and the connection to the HSM"
+                f"{self} is not available through {path} ({type(error).__name__}): check the "
+                "configuration of the HSM's client, and the connection to the HSM"
             ) from None
+        raise KeyServiceAwayError(
+            f"{self} is not among the tokens of {path} ({labels or 'none'}): correct 'token', or "
+            "check the connection to the HSM"
+        )
+
+    def _open(self, p11: Any) -> Any:
+        settings, token = self._settings, self._token(p11)
         if token.flags & (p11.TokenFlag.USER_PIN_FINAL_TRY | p11.TokenFlag.USER_PIN_LOCKED):
             raise KeyServiceError(
                 f"{self} is locked, or one more wrong PIN would lock it, so no PIN was tried: log "

@@ -13,8 +13,6 @@ from collections.abc import Sequence
 from dataclasses import dataclass
 from pathlib import Path
 
-from cryptography.hazmat.primitives import hashes
-from cryptography.hazmat.primitives.asymmetric import ec, padding, rsa
 from cryptography.hazmat.primitives.asymmetric.types import PublicKeyTypes
 
 from strongbox.roles.common.errors import OperatorError
@@ -23,12 +21,13 @@ from strongbox.roles.tls.key_services.service import (
     KeyService,
     KeyServiceError,
     name_prefix,
-    remote_key,
+    tested_key,
 )
 from strongbox.roles.tls.key_services.settings import KINDS, KeyServiceSettings, connect
 from strongbox.roles.tls.keys import PrivateKey
 
 SUFFIX = ".key.json"
+PLACES = {"pkcs11": "an HSM (PKCS#11)", "vault": "Vault transit", "aws_kms": "AWS KMS"}
 _FORMAT = 5
 
 
@@ -41,28 +40,28 @@ class KeyReference:
         content = {"format": _FORMAT, "service": self.kind, "id": self.name.rpartition("_")[2]}
         return json.dumps(content, indent=2).encode() + b"\n"
 
+    def place(self, declared: Sequence[KeyServiceSettings]) -> str:
+        """Say which service has the key, without contacting any."""
+        found = [str(connect(item)) for item in declared if item.kind == self.kind]
+        return " or ".join(found) or f"{PLACES[self.kind]}, which is not declared"
+
     def services(self, declared: Sequence[KeyServiceSettings]) -> list[KeyService]:
         """Return the declared services that may have the key."""
         if found := [connect(item) for item in declared if item.kind == self.kind]:
             return found
         raise KeyServiceError(
-            f"the key {self.name} is in a {self.kind} key service, but none is declared: add it "
-            "to tls_ca_old_key_services until that CA is retired"
+            f"the key {self.name} is in {PLACES[self.kind]}, but no {self.kind!r} key service is "
+            "declared: add it to tls_ca_old_key_services until that CA is retired"
         )
 
     def open(self, declared: Sequence[KeyServiceSettings], public: PublicKeyTypes) -> PrivateKey:
         """Return the key, after a test signature has shown that it belongs to *public*."""
-        is_rsa = isinstance(public, rsa.RSAPublicKey)
-        how = (padding.PKCS1v15(), hashes.SHA256()) if is_rsa else (ec.ECDSA(hashes.SHA256()),)
         errors = []
         for service in self.services(declared):
-            key = remote_key(service, self.name, public)
             try:
-                key.sign(b"strongbox key test\n" + secrets.token_bytes(16), *how)
+                return tested_key(service, self.name, public)
             except OperatorError as error:
                 errors.append(error)
-            else:
-                return key
         raise type(errors[0])("; ".join(map(str, errors)))
 
 

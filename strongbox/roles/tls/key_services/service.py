@@ -2,11 +2,13 @@
 
 from __future__ import annotations
 
+import secrets
 from dataclasses import dataclass
 from typing import Any, Protocol, cast
 
 from cryptography.exceptions import InvalidSignature
-from cryptography.hazmat.primitives.asymmetric import ec, rsa
+from cryptography.hazmat.primitives import hashes
+from cryptography.hazmat.primitives.asymmetric import ec, padding, rsa
 from cryptography.hazmat.primitives.asymmetric.types import PublicKeyTypes
 
 from strongbox.roles.common.errors import OperatorError
@@ -23,19 +25,38 @@ class KeyServiceAwayError(KeyServiceError):
     """The service did not answer, so a request may or may not have been carried out."""
 
 
+class KeyMissingError(KeyServiceError):
+    """The service has no key of that name."""
+
+
+class KeyMismatchError(KeyServiceError):
+    """The key of that name is not the one in the CA certificate."""
+
+
 @dataclass(frozen=True)
 class KeyInfo:
-    """What a service reports of a key. ``exposure`` lists why a copy may exist outside it."""
+    """What a service reports of a key.
+
+    :param exposure: why a copy may exist outside the service.
+    :param unusable: why the key cannot sign at present, with the fix.
+    """
 
     public_key: PublicKeyTypes | None
     exposure: tuple[str, ...]
+    unusable: str = ""
 
 
 class KeyService(Protocol):
     """Holds keys by name. ``str()`` says where. Methods raise `KeyServiceError`."""
 
+    #: Whether whoever may sign can also import keys and replace public keys, as with a PIN.
+    has_one_role: bool
+
     def find(self, name: str) -> KeyInfo | None:
         """Describe a key without using it; None if it does not exist."""
+
+    def names(self, prefix: str) -> list[str]:
+        """List the keys whose names begin with *prefix*, except those being destroyed."""
 
     def create(self, name: str, key_type: KeyType) -> None:
         """Generate a key that cannot be exported."""
@@ -43,8 +64,11 @@ class KeyService(Protocol):
     def sign(self, name: str, data: bytes, is_rsa: bool) -> bytes:
         """Sign with SHA-256: ECDSA in DER, or RSA PKCS#1 v1.5."""
 
-    def destroy_command(self, name: str) -> str:
-        """Return the shell command with which an administrator destroys a key."""
+    def destroy_command(self, name: str, unfinished: bool = False) -> str:
+        """Return the shell command with which an administrator destroys a key.
+
+        :param unfinished: whether the key's creation may have been interrupted.
+        """
 
     def policy(self, cluster: str) -> str:
         """Return the least permissions that a cluster needs."""
@@ -56,7 +80,7 @@ def name_prefix(cluster: str) -> str:
 
 
 def missing(service: KeyService, name: str) -> KeyServiceError:
-    return KeyServiceError(
+    return KeyMissingError(
         f"{service} has no key {name}: restore the key, or declare the service that has it in "
         "tls_ca_old_key_services. If it is lost, see `strongbox help ca-keys`"
     )
@@ -64,19 +88,19 @@ def missing(service: KeyService, name: str) -> KeyServiceError:
 
 class _RemoteKey:
     def __init__(self, service: KeyService, name: str, public_key: Any) -> None:
-        self._service, self._name, self._public_key = service, name, public_key
+        self.service, self._name, self._public_key = service, name, public_key
 
     def public_key(self) -> Any:
         return self._public_key
 
     def sign(self, data: bytes, *algorithm: Any) -> bytes:
-        signature = self._service.sign(self._name, data, isinstance(self, _RemoteRsaKey))
+        signature = self.service.sign(self._name, data, isinstance(self, _RemoteRsaKey))
         # The certificate builder would accept another key's signature.
         try:
             self._public_key.verify(signature, data, *algorithm)
         except InvalidSignature:
-            raise KeyServiceError(
-                f"the signature of {self._name} in {self._service} does not match the CA "
+            raise KeyMismatchError(
+                f"the signature of {self._name} in {self.service} does not match the CA "
                 "certificate: find out who replaced the key or the certificate, and restore it"
             ) from None
         return signature
@@ -95,3 +119,18 @@ def remote_key(service: KeyService, name: str, public_key: PublicKeyTypes) -> Pr
     """Return a key that only signs, and verifies each signature with *public_key*."""
     kind = _RemoteRsaKey if isinstance(public_key, rsa.RSAPublicKey) else _RemoteEcKey
     return cast(PrivateKey, kind(service, name, public_key))
+
+
+def tested_key(service: KeyService, name: str, public_key: PublicKeyTypes) -> PrivateKey:
+    """Return `remote_key`, after a test signature has shown that it belongs to *public_key*."""
+    is_rsa = isinstance(public_key, rsa.RSAPublicKey)
+    how = (padding.PKCS1v15(), hashes.SHA256()) if is_rsa else (ec.ECDSA(hashes.SHA256()),)
+    key = remote_key(service, name, public_key)
+    key.sign(b"strongbox key test\n" + secrets.token_bytes(16), *how)
+    return key
+
+
+def service_of(key: PrivateKey) -> KeyService | None:
+    """Return the service that signs for *key*, or None if the key is in memory."""
+    remote: object = key
+    return remote.service if isinstance(remote, _RemoteKey) else None

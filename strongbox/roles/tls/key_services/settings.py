@@ -3,8 +3,10 @@
 from __future__ import annotations
 
 import re
+from collections.abc import Sequence
 from functools import cache
-from typing import Annotated, Self
+from itertools import combinations
+from typing import Annotated, Any, Self
 
 from pydantic import BeforeValidator, Field, model_validator
 
@@ -60,6 +62,13 @@ class KeyServiceSettings(Settings):
     def kind(self) -> str:
         return next(kind for kind in KINDS if getattr(self, kind))
 
+    @model_validator(mode="before")
+    @classmethod
+    def _has_no_pin(cls, data: Any) -> Any:
+        if isinstance(data, dict) and "pin" in data:
+            raise ValueError("'pin' is not a setting: set 'pin_file' or 'pin_command'")
+        return data
+
     @model_validator(mode="after")
     def _fits(self) -> Self:
         if sum(bool(getattr(self, kind)) for kind in KINDS) != 1:
@@ -81,6 +90,24 @@ class KeyServiceSettings(Settings):
         if not _ENDPOINT.fullmatch(self.endpoint):
             raise ValueError("'endpoint' must be an https URL without path or credentials")
         return self
+
+
+def refuse_shared_logins(declared: Sequence[KeyServiceSettings]) -> None:
+    """Raise ValueError if two services would spend one token's PIN attempts, or get one secret."""
+    for one, other in combinations(declared, 2):
+        if one.pkcs11 and (one.pkcs11, one.token) == (other.pkcs11, other.token):
+            raise ValueError(
+                f"the PKCS#11 token {one.token!r} is declared twice, so a wrong PIN would be tried "
+                "twice: remove it from tls_ca_old_key_services"
+            )
+        secrets = {item.secret_id_file or item.token_file for item in (one, other)}
+        addresses = {item.address.rstrip("/") for item in (one, other)}
+        if one.vault and other.vault and len(addresses) > len(secrets):
+            raise ValueError(
+                f"{one.address} and {other.address} would both be sent the secret in "
+                f"{secrets.pop()}: set another 'token_file' or 'secret_id_file' in "
+                "tls_ca_old_key_services"
+            )
 
 
 @cache

@@ -37,6 +37,8 @@ _EXPOSURE = {
 
 
 class Transit:
+    has_one_role = False
+
     def __init__(self, settings: KeyServiceSettings) -> None:
         self._settings, self._mount = settings, settings.vault
 
@@ -53,6 +55,10 @@ class Transit:
         except (KeyError, TypeError, ValueError):
             return KeyInfo(None, exposure)
         return KeyInfo(public_key, exposure)
+
+    def names(self, prefix: str) -> list[str]:
+        found = self._ask("keys", "") or {}
+        return [name for name in map(str, found.get("keys") or ()) if name.startswith(prefix)]
 
     def create(self, name: str, key_type: KeyType) -> None:
         body = {"type": "rsa-3072" if key_type is KeyType.RSA_3072 else "ecdsa-p256"}
@@ -74,7 +80,7 @@ class Transit:
         except ValueError:
             return b""  # fails verification
 
-    def destroy_command(self, name: str) -> str:
+    def destroy_command(self, name: str, unfinished: bool = False) -> str:
         where = f"-address={self._settings.address} {self._mount}/keys/{name}"
         return f"vault write {where}/config deletion_allowed=true && vault delete {where}"
 
@@ -83,7 +89,7 @@ class Transit:
         return f"""\
 # For an administrator of Vault; bao takes the same commands.
 export VAULT_ADDR={self._settings.address}
-vault secrets enable -path={mount} transit  # a mount for CA keys only
+vault secrets enable -path={mount} transit  # a mount for this cluster's CA keys only
 # Makes the audit log show each certificate that is signed (base64, not hashed).
 vault secrets tune -audit-non-hmac-request-keys=input {mount}
 
@@ -103,6 +109,9 @@ END
 vault policy write strongbox-{cluster}-ca-read - <<'END'
 path "{mount}/keys/{names}" {{
   capabilities = ["read"]
+}}
+path "{mount}/keys/" {{
+  capabilities = ["list"]
 }}
 END
 

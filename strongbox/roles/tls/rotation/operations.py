@@ -76,7 +76,7 @@ def replace_expired(load: Load, settings: TlsSettings) -> None:
             announce_authorities([name], load, settings)
             new_authority.advance(load()[0].generations[name][-1], Stage.ISSUING)
             for old in load()[0].replaced(name):
-                new_authority.advance(old, Stage.RETIRED)
+                _tell_how_to_destroy(new_authority.advance(old, Stage.RETIRED), settings)
 
 
 def advance_authorities(

@@ -1,0 +1,118 @@
+"""CA directories whose keys are in a real SoftHSM, a real OpenBao or moto's KMS."""
+
+import pkcs11
+import pyrage
+import pytest
+
+from strongbox.roles.common.errors import OperatorError
+from strongbox.roles.tls import leaf, manifest, new_authority
+from strongbox.roles.tls.authority import Keyring, Stage
+from strongbox.roles.tls.key_check import check_ca_keys
+from strongbox.roles.tls.key_services.settings import connect
+from strongbox.roles.tls.leaf import AuthorityName
+from strongbox.roles.tls.settings import TlsSettings
+from tests import softhsm, vault
+
+from .ca_directory import NOW, PASSPHRASE, load
+from .tls_support import CLUSTER, YEAR, FastAge
+
+NAME = AuthorityName.CLUSTER
+SPEC = leaf.broker_internal(CLUSTER, "kafka1")
+EVERYWHERE = pytest.mark.parametrize("service", ["hsm", "transit", "aws"], indirect=True)
+
+
+@pytest.fixture(autouse=True)
+def new_process(monkeypatch):
+    monkeypatch.setattr(pyrage, "passphrase", FastAge)
+    connect.cache_clear()
+    yield
+    connect.cache_clear()
+    pkcs11.unload(softhsm.LIBRARY)
+
+
+@pytest.fixture(scope="module")
+def bao(tmp_path_factory):
+    with vault.running(tmp_path_factory.mktemp("bao")) as server:
+        yield server
+
+
+@pytest.fixture
+def hsm(tmp_path, monkeypatch):
+    return softhsm.new_token(tmp_path, monkeypatch)
+
+
+@pytest.fixture
+def transit(bao, tmp_path):
+    bao.call("sys/mounts/transit", "DELETE")
+    bao.call("sys/mounts/transit", type="transit")
+    token = softhsm.secret_file(tmp_path / "token", vault.ROOT)
+    return {"vault": "transit", "address": bao.address, "ca_file": str(bao.ca), "token_file": token}
+
+
+@pytest.fixture
+def aws(kms):
+    from moto.kms.models import kms_backends
+
+    kms_backends.reset()
+    return {"aws_kms": "eu-central-1"}
+
+
+@pytest.fixture
+def service(request):
+    return request.getfixturevalue(request.param)
+
+
+class Ca:
+    """A CA directory with these settings. Only key files may ask for the passphrase."""
+
+    def __init__(self, parent, service, **more):
+        self.folder = parent / "ca" / CLUSTER
+        data = {"tls_ca_dir": str(parent / "ca"), "tls_ca_key_service": service}
+        self.settings = TlsSettings.load(data | more)
+        self.service = connect(self.settings.ca_key_service) if service else None
+
+    def keyring(self):
+        uses_files = self.settings.ca_old_key_files or not self.service
+        return Keyring(lambda: PASSPHRASE if uses_files else pytest.fail("read"), self.settings)
+
+    def init(self, **options):
+        names = [NAME, AuthorityName.CLIENTS]
+        new_authority.create(
+            self.folder.parent, CLUSTER, self.keyring(), NOW, names=names, **options
+        )
+        return self
+
+    @property
+    def current(self):
+        return load(self.folder).current(NAME, NOW)
+
+    def issue(self):
+        made = self.keyring().issue(SPEC, self.current, YEAR, NOW)
+        made.certificate.verify_directly_issued_by(self.current.certificate)
+
+    def announce(self, name=NAME, **options):
+        return new_authority.announce(load(self.folder), name, self.keyring(), NOW, **options)
+
+    def rotate(self):
+        for name in load(self.folder).generations:
+            new_authority.advance(self.announce(name), Stage.ISSUING)
+            new_authority.advance(load(self.folder).replaced(name)[0], Stage.RETIRED)
+
+    def manifest(self):
+        return manifest.load(load(self.folder), NAME, NOW)
+
+    def check(self):
+        return check_ca_keys(self.settings, CLUSTER)
+
+
+def refused(reason):
+    return pytest.raises(OperatorError, match=reason)
+
+
+def killed(monkeypatch, where, name, work):
+    def kill(*_, **__):
+        raise KeyboardInterrupt
+
+    with monkeypatch.context() as patch, pytest.raises(KeyboardInterrupt):
+        patch.setattr(where, name, kill)
+        work()

@@ -1,0 +1,89 @@
+"""What the check `stores.ca-keys` and the cryptographic inventory say of CA keys."""
+
+# ruff: noqa: F811 - imported fixtures
+import pkcs11
+import pytest
+
+from strongbox.roles.tls import assets
+from strongbox.roles.tls.key_check import check_ca_keys
+from strongbox.roles.tls.keys import KeyType
+from tests import softhsm
+
+from .ca_directory import load, plant
+from .ca_key_services import (  # noqa: F401
+    EVERYWHERE,
+    NAME,
+    SPEC,
+    Ca,
+    aws,
+    bao,
+    hsm,
+    killed,
+    new_process,
+    refused,
+    service,
+    transit,
+)
+from .tls_support import CLUSTER
+
+
+@EVERYWHERE
+def test_keys_that_no_ca_in_use_owns_are_findings(tmp_path, service):
+    ca = Ca(tmp_path, service).init()
+    old = ca.current.reference.name
+    ca.rotate()
+    for cluster in (CLUSTER, f"{CLUSTER}-test"):
+        ca.service.create(f"strongbox_{cluster}_cluster-g9_0", KeyType.EC_P256)
+    found = ca.check()
+    _, retired, unknown = found.wrong
+    assert "retired CA cluster-g1" in retired and retired.endswith(ca.service.destroy_command(old))
+    assert "cluster-g9_0" in unknown and "belongs to no CA" in unknown
+    assert found.seen.count == 2 and not found.unclear
+
+
+def test_settings_that_are_left_from_a_move_are_findings(tmp_path, hsm, aws):
+    Ca(tmp_path, hsm).init()
+    (files,) = Ca(tmp_path, hsm, tls_ca_old_key_files=True).check().wrong
+    assert files.startswith("tls_ca_old_key_files") and files.endswith("remove this setting")
+    (old,) = Ca(tmp_path, hsm, tls_ca_old_key_services=[aws]).check().wrong
+    assert old.startswith("AWS KMS") and old.endswith("remove it from tls_ca_old_key_services")
+    assert not Ca(tmp_path, aws, tls_ca_old_key_services=[hsm]).check().wrong
+
+
+def test_a_public_key_beside_another_private_key_is_a_finding(tmp_path, hsm):
+    ca = Ca(tmp_path, hsm).init()
+    path, name = ca.current.key_path, ca.current.reference.name
+    kept, outside = path.read_bytes(), plant(ca.folder, NAME, 1)
+    path.write_bytes(kept)
+    ca.service._object(pkcs11.ObjectClass.PUBLIC_KEY, name).destroy()
+    softhsm.import_key(ca.service, name, outside, ["public"])
+    (wrong,) = ca.check().wrong
+    assert wrong.startswith("cluster-g1") and "does not match the CA certificate" in wrong
+
+
+@EVERYWHERE
+def test_a_dry_run_of_the_check_signs_nothing(tmp_path, service, monkeypatch):
+    ca = Ca(tmp_path, service).init()
+    monkeypatch.setattr(ca.service, "sign", lambda *_: pytest.fail("signed"))
+    found = check_ca_keys(ca.settings, CLUSTER, dry=True)
+    assert not found.wrong
+    assert len(found.unclear) == (2 if "pkcs11" in service else 0) == 2 - found.seen.count
+
+
+@pytest.mark.parametrize(
+    ("service", "place", "protection"),
+    [
+        ("hsm", "an HSM (PKCS#11)", "the PIN of the PKCS#11 token 'kafka'"),
+        ("transit", "Vault transit", "the policies of the transit engine 'transit' of https://"),
+        ("aws", "AWS KMS", "the policies of AWS KMS in eu-central-1"),
+    ],
+    indirect=["service"],
+)
+def test_the_inventory_says_where_each_key_is(tmp_path, service, place, protection):
+    Ca(tmp_path, None).init()
+    ca = Ca(tmp_path, service, tls_ca_old_key_files=True)
+    name = ca.announce().reference.name
+    old, new, _ = assets.of_authorities(load(ca.folder), ca.settings.ca_key_services)
+    assert old.place == "CA directory, cluster-g1.key.age" and "passphrase" in old.protection
+    assert new.place == f"key {name} in {place}" and new.protection.startswith(protection)
+    assert "not declared" in list(assets.of_authorities(load(ca.folder)))[1].protection
