@@ -1,13 +1,14 @@
-"""Real pyinfra runs, without a passphrase, whose CA keys are in SoftHSM."""
+"""Real pyinfra runs whose CA keys are in SoftHSM or OpenBao."""
 
 import shutil
 
 import pytest
 
-from tests import softhsm
+from strongbox.roles.tls.key_services.settings import KeyServiceSettings, connect
+from tests import softhsm, vault
 from tests.fake.conftest import ended, forked_run
 from tests.fake.test_ca_directory import ANNOUNCE, DEPLOY, SITE
-from tests.unit.ca_directory import snapshot
+from tests.unit.ca_directory import WORDS, snapshot
 
 INIT = """
 from strongbox.roles.tls import new_authority
@@ -16,25 +17,60 @@ from strongbox.roles.tls.reading import now
 
 new_authority.create(settings.authority_dir, "payments", keyring(settings), now())
 """
+CHECK = """
+from strongbox.roles.tls.key_check import check_ca_keys
+
+found = check_ca_keys(settings, "payments")
+assert not (found.wrong or found.unclear or found.off), found
+print(found.seen)
+"""
+# The steps of deploys/rotate_certs.py, for a host whose service loads its stores at once.
+ROTATE = (
+    ANNOUNCE.partition("settings = ")[0]
+    + """
+from types import SimpleNamespace
+from strongbox.roles.tls.rotation.plan import Step
+
+settings = RotateSettings.load({"rotate": "ca", "rotate_again_after_minutes": 0})
+service = lambda _: SimpleNamespace(uses_stores=True)
+fleet = Fleet({"@local": host}, {}, settings, service, lambda _: False)
+plan = deploy.outlook(fleet)
+deploy.announce(fleet, plan)
+for step in (Step.TRUST, Step.ISSUE, Step.DROP):
+    deploy.issue(fleet, plan) if step is Step.ISSUE else deploy.write_trust(fleet, plan, step)
+    deploy.advance(fleet, step)
+"""
+)
 
 
 @pytest.fixture
-def run(tmp_path, monkeypatch, ready):
-    service = softhsm.new_token(tmp_path, monkeypatch)
+def hsm(tmp_path, monkeypatch):
+    return softhsm.new_token(tmp_path, monkeypatch)
+
+
+@pytest.fixture
+def deploy(tmp_path, hsm, ready):
     (tmp_path / "tls").mkdir()
     (tmp_path / "inventory.py").write_text('hosts = [("@local", {"_sudo": False})]\n')
 
-    def run(code, *said, how="-y", steps=SITE):
+    def run(code, *said, how="-y", steps=SITE, passphrase="", **settings):
         paths = {"ca": str(tmp_path / "ca"), "base": str(tmp_path / "tls/internal")}
         text = DEPLOY.format(dry=how == "--dry", steps=steps, **paths)
-        text = text.replace('{"tls_ca_dir"', f'{{"tls_ca_key_service": {service!r}, "tls_ca_dir"')
+        settings = {"tls_ca_key_service": hsm} | settings
+        text = text.replace('{"tls_ca_dir"', f'{settings!r} | {{"tls_ca_dir"')
         (tmp_path / "deploy.py").write_text(text)
         words = ["pyinfra", str(tmp_path / "inventory.py"), str(tmp_path / "deploy.py"), how]
         variables = {"SOFTHSM2_CONF": str(tmp_path / "softhsm2.conf")}
+        variables |= {"STRONGBOX_CA_PASSPHRASE": passphrase} if passphrase else {}
         return ended(forked_run(ready, tmp_path, words, variables), code, *said)
 
-    run(0, steps=INIT)
     return run
+
+
+@pytest.fixture
+def run(deploy):
+    deploy(0, steps=INIT)
+    return deploy
 
 
 def test_only_a_run_that_issues_asks_the_hsm(run, tmp_path):
@@ -59,3 +95,41 @@ def test_a_host_trusts_the_successor_of_a_lost_hsm(run, tmp_path, monkeypatch):
     run(0, steps=lost)
     run(0)
     assert (tmp_path / "tls/internal-trust.pem").read_text().count("BEGIN CERTIFICATE") == 2
+
+
+def test_a_rotation_prints_how_to_destroy_the_retired_keys_and_destroys_none(run, tmp_path):
+    run(0)
+    before = snapshot(tmp_path / "ca"), snapshot(tmp_path / "tls"), snapshot(tmp_path / "tokens")
+    run(0, how="--dry", steps=ROTATE)
+    assert before == tuple(snapshot(tmp_path / name) for name in ("ca", "tls", "tokens"))
+    run(0, "the key of cluster-g1 is no longer needed: destroy it with: pkcs11-tool", steps=ROTATE)
+    assert before[2].keys() < snapshot(tmp_path / "tokens").keys()
+
+
+def test_the_keys_move_from_files_to_an_hsm_and_on_to_vault(deploy, hsm, tmp_path):
+    ca, token = tmp_path / "ca/payments", tmp_path / "token"
+    deploy(0, steps=INIT, passphrase=WORDS, tls_ca_key_service=None)
+    deploy(0, passphrase=WORDS, tls_ca_key_service=None)
+    output = deploy(0, steps=ROTATE, passphrase=WORDS, tls_ca_old_key_files=True)
+    for path in ca.glob("*.key.age"):
+        assert f"remove {path}" in output
+        path.unlink()
+    deploy(0, "in the PKCS#11 token 'kafka' cannot be exported", steps=CHECK)
+    with vault.running(tmp_path) as bao:
+        transit = {"vault": "kafka-ca", "address": bao.address, "ca_file": str(bao.ca)}
+        transit["token_file"] = str(token)
+        policy = connect(KeyServiceSettings(**transit)).policy("payments")
+        vault.as_printed(bao, f"set -e\n{policy}", tmp_path)
+
+        def allowed(uses, *said, **options):
+            policies = [f"strongbox-payments-ca-{use}" for use in uses.split()]
+            made = bao.call("auth/token/create", policies=policies)
+            softhsm.secret_file(token, made["auth"]["client_token"])
+            deploy(0, *said, tls_ca_key_service=transit, **options)
+
+        allowed("sign create", "pkcs11-tool", steps=ROTATE, tls_ca_old_key_services=[hsm])
+        before = (tmp_path / "tls/internal.pem").read_bytes()
+        allowed("sign", steps=ROTATE.replace('"rotate": "ca"', '"rotate": "leaf"'))
+        assert (tmp_path / "tls/internal.pem").read_bytes() != before
+        allowed("read", f"of {bao.address} cannot be exported", steps=CHECK)
+    assert not any(b"PRIVATE KEY" in it or b"AGE ENC" in it for it in snapshot(ca).values())

@@ -1,25 +1,18 @@
 """Under load, the CA keys move from passphrase files to SoftHSM, and on to OpenBao."""
 
 import ctypes
+import json
 from pathlib import Path
 
 import pytest
 
 from lab import network
-from lab.state import PROJECT
 from tests import softhsm, vault
 from tests.examples import takes_long
-from tests.lab.conftest import INVENTORY, lab_beside, nothing_lost, provisioned, said
+from tests.lab.conftest import lab_beside, lab_with, nothing_lost, provisioned, said
 from tests.lab.test_rotation import AT_ONCE, ROTATE
 
 pytestmark = takes_long
-WITH = """\
-import runpy
-_lab = runpy.run_path({lab!r})
-controllers = [(name, data | {more!r}) for name, data in _lab["controllers"]]
-brokers = [(name, data | {more!r}) for name, data in _lab["brokers"]]
-all = _lab["all"]
-"""
 
 
 @pytest.fixture(scope="module")
@@ -47,7 +40,16 @@ def test_the_keys_move_without_a_restart_or_a_lost_message(small, bao, tmp_path,
     transit["token_file"] = str(tmp_path / "token")
 
     def declare(**settings):
-        inventory.write_text(WITH.format(lab=str(PROJECT / INVENTORY), more=settings))
+        lab_with(tmp_path, **settings)
+
+    def verified(outcome):
+        words = ("pyinfra", str(inventory), "deploys/verify.py", "-y", "--json")
+        result = small.python("-m", *words)
+        assert result.stdout, result.stderr[-3000:]
+        report = json.loads(result.stdout)
+        (check,) = [claim for claim in report["claims"] if claim["id"] == "stores.ca-keys"]
+        assert {answer["outcome"] for answer in check["answers"]} == {outcome}, check
+        return check["answers"][0]["evidence"], result.stdout
 
     def log_in(*uses):
         policies = (f"-policy=strongbox-lab-ca-{use}" for use in uses)
@@ -80,10 +82,14 @@ def test_the_keys_move_without_a_restart_or_a_lost_message(small, bao, tmp_path,
         assert f"remove {path}" in output
         path.unlink()
     small.lab.passphrase.unlink()
+    declare(tls_ca_key_service=hsm)
+    (evidence,), report = verified("holds")
+    assert evidence.count("in the PKCS#11 token 'kafka' cannot be exported") == 2
+    assert "the PIN of the PKCS#11 token 'kafka'" in report
 
     declare(tls_ca_key_service=transit, tls_ca_old_key_services=[hsm])
     policy = small.python("-m", "strongbox", "ca", "policy", "-i", str(inventory)).stdout
-    vault.as_printed(bao, policy, tmp_path)
+    vault.as_printed(bao, f"set -e\n{policy}", tmp_path)
     log_in("sign", "create")
     assert "destroy it with: pkcs11-tool" in move("vault")
 
@@ -98,5 +104,8 @@ def test_the_keys_move_without_a_restart_or_a_lost_message(small, bao, tmp_path,
     after = small.ssh("kafka1", shown + "-noout -serial -issuer")
     assert after != before and "CA g3" in after
     assert small.pids() == pids
+    log_in("read")
+    (evidence,), _ = verified("holds")
+    assert evidence.count(f"of {bao.address} cannot be exported") == 2
     for path in filter(lambda path: path.is_file(), ca.rglob("*")):
         assert b"PRIVATE KEY" not in path.read_bytes() and b"AGE ENCRYPTED" not in path.read_bytes()
