@@ -36,7 +36,7 @@ def check_ca_keys(settings: TlsSettings, cluster: str, dry: bool = False) -> Jud
         raise CouldNotLook(str(error)) from None
     used = [item for item in generations if item.stage is not Stage.RETIRED]
     wrong = list(_files(settings, generations)) if settings.ca_key_service else []
-    unclear, seen = [], []
+    unclear, seen = list[str](), list[str]()
     for item in used:
         if not item.reference:
             continue
