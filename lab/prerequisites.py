@@ -63,6 +63,8 @@ PROGRAMS = (
         "kcat": "kcat",
         "swtpm": "swtpm",
         "tpm2_getrandom": "tpm2-tools",
+        # For tests: the printed command that destroys a CA key in an HSM.
+        "pkcs11-tool": "opensc",
     }
 )
 # Beside those, of the machines under Vagrant; only ``make vagrant`` and its like ask for them.

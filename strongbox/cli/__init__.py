@@ -43,6 +43,7 @@ from strongbox.cli.mirror import mirror
 from strongbox.roles.common.run_name import named_run
 from strongbox.roles.tls import authority, new_authority, passphrase, stores
 from strongbox.roles.tls.leaf import AuthorityName
+from strongbox.roles.tls.settings import TlsSettings
 from strongbox.running import drift as drifting
 from strongbox.running.lines import counted, step
 from strongbox.running.process import no_core_dumps
@@ -312,7 +313,8 @@ def ca_init(inventory: str) -> None:
 
     The passphrase comes from tls_passphrase_file, tls_passphrase_command or the environment
     variable that tls_passphrase_env names (by default STRONGBOX_CA_PASSPHRASE). Back it up: without
-    it, no certificate can be issued or renewed.
+    it, no certificate can be issued or renewed. With tls_ca_key_service there is no passphrase: the
+    keys are created in that HSM, Vault or AWS KMS. Commit the CA directory afterwards.
 
     \b
     Example:
@@ -340,7 +342,7 @@ def ca_init(inventory: str) -> None:
     except authority.AlreadyThere as error:
         click.echo(f"nothing to do: {error}")
         return
-    _show_authorities(authorities)
+    _show_authorities(authorities, settings)
 
 
 @ca.command(name="show")
@@ -355,10 +357,11 @@ def ca_show(inventory: str) -> None:
       strongbox ca show -i inventories/prod.py
     """
     cluster = declared(inventory)
-    _show_authorities(authority.load(cluster.shared.tls.authority_dir, cluster.name))
+    settings = cluster.shared.tls
+    _show_authorities(authority.load(settings.authority_dir, cluster.name), settings)
 
 
-def _show_authorities(authorities: authority.Authorities) -> None:
+def _show_authorities(authorities: authority.Authorities, settings: TlsSettings) -> None:
     now = datetime.datetime.now(datetime.UTC)
     rows = [
         (
@@ -373,4 +376,4 @@ def _show_authorities(authorities: authority.Authorities) -> None:
     Console(highlight=False, width=140).print(shown)
     for item in authorities.all():
         if held := item.reference:
-            click.echo(f"{item.id}: key {held.name} in the {held.kind} key service")
+            click.echo(f"{item.id}: key {held.name} in {held.place(settings.ca_key_services)}")

@@ -21,6 +21,7 @@ OTHER_NAMES = {
     "audit": "audit-log siem",
     "aws": "ebs ec2",
     "benchmarks": "bench performance",
+    "ca-keys": "hsm pkcs11",
     "certificates": "ca cas certs pki renewal",
     "client-setup": "bundles client clients",
     "commands": "cli deploys",

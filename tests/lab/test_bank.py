@@ -32,6 +32,8 @@ _SWITCHED_OFF = {
     "host.time", "host.updates", "logs.kept", "keys.age",
     # This set-up declares no encryption for its topics' messages.
     "messages.encrypted",
+    # Its CA keys are files.
+    "stores.ca-keys",
 }  # fmt: skip
 _PIDS = "systemctl show -P MainPID kafka kafka-controller kafka-connect"
 
