@@ -19,6 +19,7 @@ from strongbox.roles.common.lifecycle import start, turn_by_turn
 from strongbox.roles.common.operations import Commands
 from strongbox.roles.common.rounds import Rounds
 from strongbox.roles.kafka import deploy as kafka
+from strongbox.roles.kafka.operations import KAFKA
 from strongbox.roles.patches.operations import PatchedHost, patch, patched, patched_in_batch
 from strongbox.roles.volumes import deploy as volumes
 from strongbox.roles.volumes.keys.operations import opened_again
@@ -42,7 +43,7 @@ def patch_hosts() -> None:
     patch(node)
     order = in_turn(cluster)
     brokers = [name for name in order if name in here.brokers]
-    rounds = kafka.KAFKA.rounds(here.brokers, brokers, "patch")
+    rounds = KAFKA.rounds(here.brokers, brokers, "patch")
     groups = groupby(order, key=lambda name: rounds if name in here.brokers else None)
     for batches, names in host.loop(groups):  # type: ignore[no-untyped-call]
         if batches:
@@ -68,5 +69,11 @@ def _in_batches(rounds: Rounds, here: HostSite, node: PatchedHost) -> None:
 
     for step in turn_by_turn(rounds.steps, lambda step: f"{rounds.label(step)} is up to date"):
         if host.name in here.brokers:
-            name = f"Packages on brokers, {rounds.label(step)}"
-            patched_in_batch(name=name, node=node, rounds=rounds, step=step, resume=resume)
+            patched_in_batch(
+                name=f"Packages on brokers, {rounds.label(step)}",
+                node=node,
+                rounds=rounds,
+                step=step,
+                resume=resume,
+                _parallel=rounds.parallel,
+            )

@@ -56,12 +56,12 @@ STOP = "systemctl stop kafka.service"
         ({"packages": ["zlib1g"]}, {**QUIET, "stale": True}, ["fetch", "update", "gate", STOP]),
         ({"stale": True}, {**QUIET, "stale": True}, ["gate", STOP]),
         ({"packages": ["linux-image-6.1.0-31-amd64"]}, {**QUIET, "kernel": "6.1.0-31-amd64"},
-         ["fetch", "update", "gate", "prove keys", STOP, "reboot"]),
+         ["fetch", "update", "prove keys", "gate", STOP, "reboot"]),
         ({"packages": ["openjdk", "linux-image-6.1.0-31-amd64"], "java": True},
          {**QUIET, "kernel": "6.1.0-31-amd64"},
-         ["fetch", "gate", "prove keys", STOP, "update", "prove keys", STOP, "reboot"]),
+         ["fetch", "prove keys", "gate", STOP, "update", "prove keys", STOP, "reboot"]),
         ({"kernel": "6.1.0-31-amd64"}, {**QUIET, "kernel": "6.1.0-31-amd64"},
-         ["gate", "prove keys", STOP, "reboot"]),
+         ["prove keys", "gate", STOP, "reboot"]),
     ],
 )  # fmt: skip
 def test_a_service_stops_for_what_it_runs_with_alone(monkeypatch, found, after, steps):
@@ -69,7 +69,7 @@ def test_a_service_stops_for_what_it_runs_with_alone(monkeypatch, found, after, 
 
 
 def test_all_hosts_reboot_when_that_is_asked_for(monkeypatch):
-    assert done(monkeypatch, CURRENT, reboot=True) == ["gate", "prove keys", STOP, "reboot"]
+    assert done(monkeypatch, CURRENT, reboot=True) == ["prove keys", "gate", STOP, "reboot"]
 
 
 def test_a_plan_changes_nothing_and_refuses_what_never_can_be(monkeypatch):

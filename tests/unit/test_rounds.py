@@ -2,6 +2,7 @@
 
 from types import SimpleNamespace
 
+import gevent
 import pytest
 from pyinfra.api.exceptions import OperationError
 
@@ -12,22 +13,31 @@ from strongbox.roles.common.turns import Server
 
 @pytest.fixture
 def batch(monkeypatch):
-    made = SimpleNamespace(now=0.0, checked=[], refusal="")
-    monkeypatch.setattr(rounds, "time", SimpleNamespace(monotonic=lambda: made.now))
+    made = SimpleNamespace(checked=[], refusal="")
     monkeypatch.setattr(rounds, "state", SimpleNamespace(is_executing=True))
     placement = Placement({"a": set(), "b": set()})
-    made.rounds = rounds.Rounds(
-        map(Server, "ab"), 2, placement, lambda: placement,
-        lambda names: made.checked.append(names) or made.refusal,
-    )  # fmt: skip
+
+    def refuses(names):
+        made.checked.append(names)
+        gevent.idle()
+        return made.refusal
+
+    made.rounds = rounds.Rounds(map(Server, "ab"), 2, placement, lambda: placement, refuses)
     return made
+
+
+def test_hosts_that_come_during_a_check_share_it(batch):
+    def stop():
+        assert batch.rounds.batch(0)
+        batch.rounds.gate(0)
+
+    gevent.joinall([gevent.spawn(stop) for _ in "ab"], raise_error=True)
+    assert batch.checked == [["a", "b"]]
 
 
 def test_a_host_that_stops_later_repeats_the_check_of_the_whole_batch(batch):
     batch.rounds.gate(0)
-    batch.rounds.gate(0)
-    assert batch.checked == [["a", "b"]]
-    batch.now, batch.refusal = rounds.FRESH_S, "a replica fell behind"
+    batch.refusal = "a replica fell behind"
     with pytest.raises(OperationError, match="fell behind"):
         batch.rounds.gate(0)
     assert batch.checked == [["a", "b"]] * 2
@@ -35,6 +45,5 @@ def test_a_host_that_stops_later_repeats_the_check_of_the_whole_batch(batch):
 
 def test_after_a_refusal_no_host_of_the_batch_stops(batch):
     for batch.refusal in ("a replica fell behind", ""):
-        batch.now += 60
         with pytest.raises(OperationError, match="fell behind"):
             batch.rounds.gate(0)

@@ -41,7 +41,8 @@ def divide(names: Iterable[str], placement: Placement, most: int) -> list[list[s
     for name in names:
         racks.setdefault(placement.racks.get(name), []).append(name)
     by_rack = [batch for rack in racks.values() for batch in _colour(rack, placement, most)]
-    return sorted(map(sorted, min(by_rack, _colour(names, placement, most), key=len)))
+    fewest = min(by_rack, _colour(names, placement, most), key=len)
+    return sorted(sorted(batch) for batch in fewest)
 
 
 def _colour(names: Iterable[str], placement: Placement, most: int) -> list[list[str]]:

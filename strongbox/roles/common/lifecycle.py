@@ -102,7 +102,7 @@ def waits_or_starts(seen: Service, outdated: bool) -> Start:
 class Batching(Generic[Node]):
     """What a service provides so that several of its hosts can restart at once.
 
-    :param most: the declared size of a batch.
+    :param most: the largest batch that the settings allow.
     :param placement: where replicas are now, or None if that is unknown.
     :param refuses: why these hosts cannot be stopped together now, or an empty string.
     """
@@ -281,6 +281,7 @@ class Lifecycle(Generic[Node, Seen]):
                     hosts=hosts,
                     rounds=rounds,
                     step=turn,
+                    _parallel=rounds.parallel,
                 )
             elif host.name in outdated:
                 restart(
@@ -304,7 +305,7 @@ class Lifecycle(Generic[Node, Seen]):
         batching = self.batching
         if batching is None or len(of) < 2:
             return None
-        # Even where no partition needs them, clients must find brokers and be able to add topics.
+        # Even where no partition needs them, the remaining hosts must take over the clients.
         most = min(batching.most(hosts), len(hosts) // 2)
         # Hosts beyond pyinfra's pool would stop after the others, even if those had failed.
         if most > (parallel := state.config.PARALLEL):

@@ -7,11 +7,10 @@ spare steps follow the planned ones.
 
 from __future__ import annotations
 
-import time
 from collections.abc import Callable, Iterable, Sequence
 
 from gevent.lock import RLock
-from pyinfra import state
+from pyinfra import inventory, state
 from pyinfra.api.exceptions import OperationError
 
 from strongbox.roles.common.batches import Placement
@@ -19,8 +18,6 @@ from strongbox.roles.common.text import few
 from strongbox.roles.common.turns import Server, in_batches, revised
 
 SPARE_STEPS = 2
-#: The hosts of a batch share one safety check, but one that stops later than this repeats it.
-FRESH_S = 5.0
 
 
 class Rounds:
@@ -44,14 +41,23 @@ class Rounds:
         self.planned = in_batches(self._servers, placement, most)
         self._left = self.planned
         self._begun: list[list[str]] = []
-        self._passed: dict[int, float] = {}
+        self._checks = 0
         self._refusal = ""
-        self._lock = RLock()
+        self._planning, self._checking = RLock(), RLock()
 
     @property
     def steps(self) -> range:
         """The planned steps, the spare ones, and a last one that fails if any host is left."""
         return range(len(self.planned) + SPARE_STEPS + 1)
+
+    @property
+    def parallel(self) -> int:
+        """The `_parallel` for the operation of each step.
+
+        By default pyinfra cuts all hosts of the run, in no particular order, into groups as large
+        as its pool, and finishes one group before the next. That would split the batches.
+        """
+        return len(inventory)
 
     def label(self, step: int) -> str:
         extra = step + 1 - len(self.planned)
@@ -64,7 +70,7 @@ class Rounds:
         """
         if not state.is_executing:
             return self.planned[step] if step < len(self.planned) else ()
-        with self._lock:
+        with self._planning:
             while len(self._begun) <= step:
                 self._begun.append(self._next())
         return self._begun[step]
@@ -87,12 +93,14 @@ class Rounds:
     def gate(self, step: int) -> None:
         """Check the whole batch. Each of its hosts calls this right before it stops its service.
 
+        Hosts that call while a check is running share its result. Any later host checks again.
+
         :raises OperationError: if the batch cannot be spared; from then on for all its hosts.
         """
-        with self._lock:
-            is_fresh = step in self._passed and time.monotonic() - self._passed[step] < FRESH_S
-            if not (self._refusal or is_fresh):
+        finished = self._checks
+        with self._checking:
+            if not self._refusal and self._checks == finished:
                 self._refusal = self._refuses(self.batch(step))
-                self._passed[step] = time.monotonic()
+                self._checks += 1
         if self._refusal:
             raise OperationError(self._refusal)

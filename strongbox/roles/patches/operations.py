@@ -112,16 +112,16 @@ def patched(node: PatchedHost) -> Commands:
         now = node.updates()
         reboots = reboots or _reboots(node, now)
         if is_java := found.java or now.java:
-            node.gate()
             if reboots:  # a service that could not come back is not stopped
                 yield from node.opens()
+            node.gate()  # last, as a key service may take long to answer
             yield stop
         yield StringCommand(manager.update())
     now = node.updates(whole=False)
     if reboots or now.kernel:
+        yield from node.opens()
         if not is_java:
             node.gate()
-        yield from node.opens()
         yield stop
         yield FunctionCommand(_reboot, (), {})
     elif now.stale:
@@ -145,8 +145,12 @@ def patched_in_batch(
     if host.name not in rounds.batch(step):
         host.noop("other hosts are patched in this step")
         return
-    yield from patched._inner(replace(node, gate=partial(rounds.gate, step)))
+    # --retry repeats the operation, and must not reboot a broker that is recovering its logs.
+    finished = once("patched hosts", set[str])
+    if host.name not in finished:
+        yield from patched._inner(replace(node, gate=partial(rounds.gate, step)))
     if state.is_executing:
+        finished.add(host.name)
         yield from resume()
 
 
