@@ -43,6 +43,8 @@ def initial(brokers):
         "fails": {},
         # No broker answers about partitions.
         "mute": False,
+        # [ID, rack] of the live brokers.
+        "racks": [],
         "boots": {},
         # When a host is ready: keys of this state to replace, or "kill" for the run.
         "after": {},
@@ -94,6 +96,7 @@ class _Cluster:
             return [json.dumps({"free": 1, "topics": {}})]
         elif '"servers"' in text:
             now["events"].append("ask")
+            gevent.idle()  # the other hosts of a batch reach the safety check meanwhile
             return [self.described(), END]
         elif "StorageTool" in text:
             return [END]
@@ -136,4 +139,6 @@ class _Cluster:
             isr = [broker for broker in replicas if f"kafka{broker}" not in out]
             leader = next(iter(isr), None)
             partitions.append([topic, number, leader, replicas, isr, min_isr, min_isr or 2])
-        return answer_line({"controller": now["controller"], "partitions": partitions})
+        return answer_line(
+            {"partitions": partitions} | {it: now[it] for it in ("controller", "racks")}
+        )

@@ -116,6 +116,12 @@ def test_a_batch_is_no_larger_than_pyinfras_pool(cluster):
     assert cluster.rounds() == [[1, 2], [3, 4], [5, 6]]
 
 
+def test_brokers_that_get_their_first_rack_are_warned_of_topic_creation(cluster):
+    cluster.inventory.all["kafka_rack"] = "a"
+    cluster.state["racks"] = [[number, "a" * (number < 6)] for number in range(1, 7)]
+    ended(cluster.run("--dry"), 0, "@fake/kafka6: running without the declared rack")
+
+
 def test_without_the_safety_check_there_are_no_batches(cluster):
     unsafe = ("--data", "kafka_allow_unsafe_restart=True")
     ended(cluster.run("-y", *unsafe), 0, "one host at a time in this run, as kafka_allow_unsafe")
@@ -216,6 +222,17 @@ def test_brokers_reboot_in_batches_after_zookeeper_has_rebooted_one_at_a_time(cu
     assert current.state["down"] == []
 
 
+def test_hosts_reboot_together_in_an_inventory_that_exceeds_pyinfras_pool(current):
+    ended(current.run("-y", "--parallel", "2", *REBOOT, deploy=PATCH), 0)
+    assert current.rounds() == RACKS
+
+
+def test_a_retry_does_not_reboot_a_broker_that_is_slow_to_come_back(current):
+    current.state["broken"] = ["kafka1"]
+    ended(current.run("-y", "--retry", "1", "--retry-delay", "0", *REBOOT, deploy=PATCH), 1)
+    assert current.state["boots"]["kafka1"] == 1
+
+
 def test_by_default_hosts_are_patched_one_at_a_time(current):
     del current.inventory.all["kafka_restart_batch"]
     ended(current.run("-y", *REBOOT, deploy=PATCH), 0, "Packages on @fake/kafka6")
@@ -236,9 +253,16 @@ def test_no_host_of_a_batch_reboots_while_another_rack_is_behind(current):
 
 
 def test_patching_that_is_killed_within_a_batch_is_finished_by_the_same_command(current):
-    current.state["after"] = {"kafka2": "kill"}
+    current.state["after"] = {"kafka2": "kill", "kafka5": "kill"}  # whichever is ready first
     assert current.run("-y", *REBOOT, deploy=PATCH).returncode == -signal.SIGKILL
-    assert "kafka2" in current.state["down"]
+    assert current.state["down"] == ["kafka2", "kafka5"]
+    current.state["after"] = {}
     ended(current.run("-y", *REBOOT, deploy=PATCH), 0)
     assert sorted(current.rounds()) == RACKS
     assert current.state["down"] == []
+
+
+def test_a_broker_that_a_killed_run_left_down_is_patched_before_all_others(current):
+    current.state["down"] = ["kafka2"]
+    ended(current.run("-y", *REBOOT, deploy=PATCH), 0)
+    assert current.rounds() == [[2], [1, 4], [3, 6], [5]]

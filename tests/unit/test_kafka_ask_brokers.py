@@ -174,6 +174,7 @@ def test_partitions_and_the_controller_are_told(stores):
                 ["orders", 0, 2, [1, 2], [2, 1], 2, 2],
                 ["orders", 1, None, [2, 1], [2], 2, 2],
             ],
+            "racks": [[1, ""], [2, ""]],
         }
 
 
@@ -204,7 +205,8 @@ def test_the_next_broker_is_asked_when_one_cannot_tell(stores, early):
     new = {METADATA: EMPTY, DESCRIBE_LOG_DIRS: log_dirs_answer(old=True)}
     with nobody() as (_, down):
         with broker(stores, early) as first, broker(stores, new) as second:
-            assert told(stores, down, first, second) == {"controller": None, "partitions": []}
+            found = told(stores, down, first, second)
+            assert found == {"controller": None, "partitions": [], "racks": [[1, ""]]}
         with broker(stores, early) as first:
             problem = told(stores, down, first)["problem"]
     assert f"localhost:{down}: Connection refused" in problem

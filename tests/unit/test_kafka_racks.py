@@ -1,6 +1,9 @@
 """The rack setting, and the check of the replicas' racks."""
 
+from dataclasses import replace
+
 import pytest
+from pyinfra import state
 
 from strongbox.roles.common.claims import CouldNotLook
 from strongbox.roles.common.facts import END
@@ -13,7 +16,8 @@ from strongbox.roles.kafka.files import properties, started_with
 from strongbox.roles.kafka.plan import Partition
 from strongbox.roles.kafka.racks import judge
 from strongbox.roles.kafka.settings import problems
-from tests.unit.test_kafka_operations import broker, brokers
+from tests.unit.test_controller_files import in_kraft
+from tests.unit.test_kafka_operations import NAMES, Run, answers, broker, brokers, observed
 
 RACKS = {1: "a", 2: "b", 3: "c", 4: "a"}
 
@@ -56,10 +60,29 @@ def test_an_instance_is_discovered_with_its_zone():
     assert found.zone == "eu-central-1b"
 
 
+def batch_size(count, **settings):
+    numbers = range(1, count + 1)
+    return operations._batch_size({f"k{it}": broker(it, **settings) for it in numbers})
+
+
 def test_brokers_that_join_another_cluster_restart_one_at_a_time():
     joins = {"brokers": {9: "old:9092"}, "listeners": {"PLAINTEXT": 9092}, "controllers": "old:1"}
-    assert operations._batch_size(brokers(kafka_restart_batch=4)) == 4
-    assert operations._batch_size(brokers(kafka_restart_batch=4, kafka_joins=joins)) == 1
+    assert batch_size(8, kafka_restart_batch=4) == 4
+    assert batch_size(8, kafka_restart_batch=4, kafka_joins=joins) == 1
+
+
+def test_a_batch_leaves_enough_brokers_to_create_a_topic():
+    assert [batch_size(count, kafka_restart_batch=9) for count in (3, 4, 5)] == [1, 1, 2]
+
+
+@pytest.mark.parametrize(("has_quorum", "leader"), [(False, NAMES[0]), (True, None)])
+def test_no_broker_leads_once_a_migration_has_reached_all(monkeypatch, has_quorum, leader):
+    monkeypatch.setitem(vars(state), "_strongbox_shared", {})  # what `once` has computed
+    nodes = brokers()
+    seen = {name: observed(node, has_quorum=has_quorum) for name, node in nodes.items()}
+    nodes = {name: replace(node, quorum=in_kraft().quorum) for name, node in nodes.items()}
+    with Run(answers(seen)) as run, run.on(NAMES[0]):
+        assert operations._placement(nodes).leader == operations.KAFKA.leader(nodes) == leader
 
 
 def told(racks, *placed):
@@ -83,6 +106,12 @@ def test_the_racks_that_brokers_run_with_count_and_the_declared_one_of_a_broker_
 def test_a_live_broker_that_has_not_restarted_with_its_rack_is_a_finding():
     found = judge(told({1: "a", 2: "b", 3: ""}, (1, 2, 3)), RACKS)
     assert found.wrong[0].startswith("the brokers with these IDs run without a rack: 3")
+
+
+def test_a_replica_on_a_broker_that_no_longer_exists_is_a_finding_and_in_no_rack():
+    (gone,) = judge(told(RACKS, (1, 2, 99)), RACKS).wrong
+    assert "neither running nor in the inventory: 99" in gone
+    assert "share a rack in 1 partition" in judge(told(RACKS, (1, 4, 99)), RACKS).wrong[1]
 
 
 def test_a_single_rack_is_a_finding():

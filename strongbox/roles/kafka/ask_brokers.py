@@ -73,10 +73,9 @@ def informed(question: dict[str, Any]) -> dict[str, Any]:
 
 
 def describe(ask: Ask) -> dict[str, Any]:
-    """Controller and partitions, as they are printed."""
+    """Return the controller, the partitions and the racks of the live brokers."""
     known = cluster(ask)
     least = min_isr(ask, sorted({item.topic for item in known.partitions}))
-    racks = [(broker, known.racks.get(broker, "")) for broker in known.brokers]
     return {
         "controller": known.controller if known.controller >= 0 else None,
         "partitions": [
@@ -85,7 +84,7 @@ def describe(ask: Ask) -> dict[str, Any]:
             for item in known.partitions
             if item.topic in least
         ],
-        **({"racks": racks} if known.racks else {}),
+        "racks": [(broker, known.racks.get(broker, "")) for broker in known.brokers],
     }  # fmt: skip
 
 

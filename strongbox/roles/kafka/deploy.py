@@ -12,12 +12,14 @@ from strongbox.roles.common.former import formerly
 from strongbox.roles.common.lifecycle import OfHost
 from strongbox.roles.common.operations import in_run, known, once
 from strongbox.roles.common.readings import recall
+from strongbox.roles.common.text import few
 from strongbox.roles.kafka import plan, trial
 from strongbox.roles.kafka.facts import SeenBroker
 from strongbox.roles.kafka.layout import BrokerHost
 from strongbox.roles.kafka.operations import (
     KAFKA,
     Brokers,
+    as_planned,
     ask,
     begun_folders,
     changes_refused,
@@ -127,4 +129,22 @@ def _refuse_what_never_can(
     stale = [name for name in filter(in_run, running) if KAFKA.outdated(seen[name], brokers[name])]
     serving = (name for name in running if not seen[name].silent)
     if stale:
-        planned_refusals(stale, next(filter(stores_usable, serving), None), brokers)
+        asked = next(filter(stores_usable, serving), None)
+        planned_refusals(stale, asked, brokers)
+        _warn_of_new_racks(as_planned(asked, brokers).racks, brokers)
+
+
+def _warn_of_new_racks(running: Mapping[int, str], brokers: Brokers) -> None:
+    """:param running: the rack of each live broker, by ID; an empty string for none."""
+    if lacking := [
+        name
+        for name, node in brokers.items()
+        if not node.kraft
+        and node.settings.broker_rack
+        and running.get(node.settings.broker_id) == ""
+    ]:
+        logger.warning(
+            f"{few(lacking)}: running without the declared rack. With ZooKeeper, Kafka refuses to "
+            "create topics and partitions while only some brokers have a rack: finish this rolling "
+            "restart on all brokers"
+        )

@@ -221,11 +221,21 @@ def _refused(name: str, brokers: Brokers) -> str:
     return plan.refusal(found, name) if found else ""
 
 
+def _is_a_broker_the_controller(brokers: Brokers) -> bool:
+    """With KRaft, brokers name a random one of themselves as the controller.
+
+    In a migration, KRaft takes over once all brokers have been configured for it.
+    """
+    node = next(iter(brokers.values()))
+    if node.quorum is None:
+        return True
+    return not (node.kraft or all(it.has_quorum for it in KAFKA.look(brokers).values()))
+
+
 def _controller(brokers: Brokers) -> str | None:
-    """With a quorum of controllers none of the brokers leads the others, whomever they name."""
-    first, node = next(iter(brokers.items()))
-    if node.kraft:
+    if not _is_a_broker_the_controller(brokers):
         return None
+    first = next(iter(brokers))
     leader = (
         _told(first, brokers) if state.is_executing else as_planned(first, brokers)
     ).controller
@@ -245,7 +255,8 @@ def _batch_size(brokers: Brokers) -> int:
         if is_set and most > 1:
             logger.warning(f"Kafka: one host at a time in this run, as {setting} is set")
             return 1
-    return most
+    # Kafka refuses to create a topic with more replicas than there are live brokers.
+    return max(1, min(most, len(brokers) - settings[0].default_replication_factor))
 
 
 def _first_report(names: Sequence[str], brokers: Brokers) -> Told:
@@ -263,11 +274,11 @@ def _placement(brokers: Brokers) -> Placement | None:
         return None
     ids = {name: node.settings.broker_id for name, node in brokers.items()}
     node = next(iter(brokers.values()))
-    leaders = (name for name in ids if ids[name] == told.controller and not node.kraft)
+    leader = told.controller if _is_a_broker_the_controller(brokers) else None
     return Placement(
         placement.neighbours(told.partitions, ids, node.settings.in_sync),
         racks={name: node.settings.broker_rack for name, node in brokers.items()},
-        leader=next(leaders, None),
+        leader=next((name for name in ids if ids[name] == leader), None),
     )
 
 

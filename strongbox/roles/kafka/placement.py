@@ -67,7 +67,8 @@ def batch_refusal(
     for name, broker in batch.items():
         if found_blocked := plan.blocked(of[broker], broker, default_min_isr):
             return (
-                f"{plan.refusal(found_blocked, name)}\n    This holds up its whole batch: {names}"
+                f"{plan.refusal(found_blocked, name)}\n    This holds up its whole batch: {names}. "
+                "With that setting, brokers restart one at a time."
             )
     return ""
 
@@ -76,14 +77,11 @@ def sharing_racks(partitions: Iterable[Partition], racks: Mapping[int, str]) -> 
     """Return the partitions whose replicas are in fewer racks than they could be.
 
     Sharing is unavoidable with more replicas than racks, but a single rack is never enough. Brokers
-    without a rack count as one more rack, as they do for a reassignment.
+    without a rack count as one more rack, as they do for a reassignment. A replica on an unknown
+    broker is left out.
 
     :param racks: of every broker, by ID; an empty string for none.
     """
     available = max(2, len({*racks.values()}))
-    return [
-        item
-        for item in partitions
-        if len({racks.get(broker, "") for broker in item.replicas})
-        < min(len(item.replicas), available)
-    ]
+    placed = ((item, [racks[it] for it in item.replicas if it in racks]) for item in partitions)
+    return [item for item, used in placed if len({*used}) < min(len(used), available)]

@@ -39,15 +39,22 @@ def judge(told: Told, declared: Mapping[int, str]) -> Judgement:
             f"the brokers with these IDs run without a rack: {few(without)}: set kafka_rack for "
             "them, and run deploys/site.py"
         )
+    if gone := sorted({broker for it in told.partitions for broker in it.replicas} - racks.keys()):
+        wrong.append(
+            "the brokers with these IDs hold replicas, but are neither running nor in the "
+            f"inventory: {few(gone)}: put them back into the inventory, then start them or run "
+            "deploys/move_partitions.py --data move_off=HOST"
+        )
     if sharing := sharing_racks(told.partitions, racks):
-        first = "" if len(labels) > 1 else "give the brokers at least two racks, then "
+        first = "" if len(labels) > 1 else "run the brokers in at least two racks, then "
         wrong.append(
             f"replicas share a rack in {counted(len(sharing), 'partition')} ({few(sharing)}): "
             f"{first}run deploys/move_partitions.py"
         )
     count = len(told.partitions)
     text = f"{counted(count, 'partition')} on {counted(len(told.racks), 'broker')}"
-    return Judgement(wrong, Observed(len(told.racks), f"{text}, in the racks {few(labels)}"))
+    where = f"in the racks {few(labels)}" if labels else "without racks"
+    return Judgement(wrong, Observed(len(told.racks), f"{text}, {where}"))
 
 
 class Racks(Part):
