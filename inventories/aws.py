@@ -19,6 +19,9 @@ _VOLUMES = {
     "broker": {"main": 50, "data1": 500},
     "worker": {"main": 50},
 }
+# Whether a broker's rack is its availability zone. On an existing cluster, a change restarts every
+# broker: see "Rack awareness" in `strongbox help scaling`.
+_ZONES_AS_RACKS = False
 # The ID setting and offset of each role. Brokers and controllers share one ID space.
 _NUMBERED = {
     "controller": ("controller_id", 1000),
@@ -42,7 +45,7 @@ def _host(item: _discover.Found) -> tuple[str, dict[str, object]]:
             "ssh_hostname": item.address,
             "ssh_user": "admin",
             **({identifier: base + item.number} if identifier else {}),
-            **({"kafka_rack": item.zone} if item.role == "broker" else {}),
+            **({"kafka_rack": item.zone} if _ZONES_AS_RACKS and item.role == "broker" else {}),
             "common_cluster": _CLUSTER,
             "common_hostname": item.dns,
             "common_addresses": [item.address],
