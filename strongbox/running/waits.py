@@ -77,12 +77,16 @@ class Waits(BaseStateCallback):
         return [*found.values()]
 
     def due(self, with_work: bool) -> list[Wait]:
-        """Return the current waits that were not reported recently, and count them as reported."""
+        """Return the current waits that were not reported recently, and count them as reported.
+
+        Hosts that begin the same wait one after another are collected, not given a line each.
+        """
         now = time.monotonic()
+        recent = {wait.condition for wait, at in self.reported.items() if now - at < FIRST_S}
         found = [
             wait
             for wait in self.current(with_work)
-            if now - self.reported.get(wait, -AGAIN_S) >= AGAIN_S
+            if now - self.reported.get(wait, -AGAIN_S) >= AGAIN_S and wait.condition not in recent
         ]
         self.reported |= dict.fromkeys(found, now)
         return found

@@ -94,3 +94,27 @@ def test_a_terminal_shows_the_wait_in_its_progress_line(inventory, ready, tmp_pa
     listening.join()
     os.close(ours)
     assert b"step 1 of 1: @fake/kafka2: waiting for kafka to load" in seen.read_bytes()
+
+
+# As a deploy, because importing `waits` patches the whole process for gevent.
+STAGGERED = """
+from types import SimpleNamespace
+from pyinfra import host
+from strongbox.roles.common.waiting import Wait
+from strongbox.running import waits
+
+if host.name == "@fake/kafka1":
+    before, reporter = (waits.WAITS, waits.time), waits.Waits()
+    waits.WAITS = [Wait(f"k{second}", "Kafka", began=second) for second in range(6)]
+    for second in range(20):
+        waits.time = SimpleNamespace(monotonic=lambda at=second: at)
+        for line in waits.described(reporter.due(with_work=False)):
+            print(line)
+    waits.WAITS, waits.time = before
+"""
+
+
+def test_hosts_that_begin_to_wait_one_after_another_share_a_line(inventory, pyinfra, tmp_path):
+    (tmp_path / "deploy.py").write_text(STAGGERED)
+    output = ended(pyinfra(inventory, str(tmp_path / "deploy.py"), "-y"), 0)
+    assert re.findall(r"(?m)^(.*): waiting for Kafka", output) == ["k0", "k1..5"]
