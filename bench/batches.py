@@ -1,19 +1,22 @@
 """Compares a rolling restart in batches with one that takes one broker at a time, under load.
 
-    python -m bench.batches [--brokers 12] [--rate 200]
+    python -m bench.batches [--brokers 12] [--rate 200] [--lab NAME]
 
-Makes a lab of its own (a controller and brokers in three racks, containers). Prints a table in
-Markdown. Ends by itself.
+Makes a lab of its own (a ZooKeeper server and brokers in three racks, containers). With --lab, uses
+the one that tests/lab/test_batches.py leaves if STRONGBOX_KEEP_LAB is set, and leaves it up. Prints
+a table in Markdown. Ends by itself.
 """
 
 from __future__ import annotations
 
+import argparse
 import tempfile
+from contextlib import ExitStack
 from functools import partial
 from pathlib import Path
 
-from bench.figures import options
-from bench.rotation import INVENTORY, LAB, show, under_load
+from bench.own_lab import OwnLab, say
+from bench.rotation import INVENTORY, show, under_load
 from lab.state import PROJECT
 
 _IN_RACKS = """\
@@ -35,22 +38,31 @@ def in_racks(folder: Path) -> str:
 
 
 def main() -> None:
-    asked = options(__doc__, brokers=12, rate=200)
-    size = ("--driver", "nspawn", "--controllers", "1", "--brokers", str(asked.brokers))
-    with LAB.up(*size), tempfile.TemporaryDirectory() as folder:
-        pyinfra = partial(LAB.run, "-m", "pyinfra", "-y", in_racks(Path(folder)))
+    parser = argparse.ArgumentParser(description=__doc__)
+    parser.add_argument("--brokers", type=int, default=12, help="of a new lab")
+    parser.add_argument("--rate", type=int, default=200, help="messages a second")
+    parser.add_argument("--lab", help="name of a lab that is up, with its brokers in racks")
+    asked = parser.parse_args()
+    lab = OwnLab(asked.lab or "benchbat")
+    with ExitStack() as stack:
+        folder = Path(stack.enter_context(tempfile.TemporaryDirectory()))
+        pyinfra = partial(lab.run, "-m", "pyinfra", "-y", in_racks(folder))
 
         def restart(heap_mib: int, batch: int) -> None:
             pyinfra("deploys/site.py", "--data", f"kafka_heap={heap_mib}m",
                     "--data", f"kafka_restart_batch={batch}")  # fmt: skip
 
-        restart(300, asked.brokers)
-        LAB.ssh("kafka1", "kafka-cli topics --create --topic bench --partitions 48")
-        pyinfra("deploys/move_partitions.py")
-        show({
-            "one at a time": under_load(asked.rate, partial(restart, 302, 1)),
-            "in batches": under_load(asked.rate, partial(restart, 304, asked.brokers)),
-        })  # fmt: skip
+        if not asked.lab:
+            size = ("--zookeepers", "1", "--brokers", str(asked.brokers))
+            stack.enter_context(lab.up("--driver", "nspawn", *size))
+            restart(300, 100)
+            pyinfra("deploys/move_partitions.py")
+        found = {}
+        for way, heap_mib, batch in (("in batches", 302, 100), ("one at a time", 304, 1)):
+            topic = ("--topic", "batches", "--partitions", "48")
+            found[way] = under_load(asked.rate, partial(restart, heap_mib, batch), *topic, lab=lab)
+            say(f"{way}: {found[way]}")
+        show(found)
 
 
 if __name__ == "__main__":

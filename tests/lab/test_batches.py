@@ -5,10 +5,12 @@ import os
 from contextlib import contextmanager
 
 from bench.batches import in_racks
+from lab.dist.__main__ import KAFKA_3, KAFKA_4
 from tests.examples import takes_long
-from tests.lab.conftest import SITE, changed, lab_beside, nothing_lost, provisioned
+from tests.lab.conftest import INVENTORY, SITE, Cluster, changed, lab_beside, nothing_lost
 from tests.lab.test_patches import BOOT, PATCH
 from tests.lab.test_site_restarts import active_controller, restarted_since
+from tests.lab.test_verify import VERIFY
 
 pytestmark = takes_long
 BROKERS = os.environ.get("STRONGBOX_LAB_BROKERS", "12")
@@ -16,22 +18,26 @@ IN_BATCHES = ("--data", "kafka_restart_batch=100")
 
 
 @contextmanager
-def racked(ready, folder, *options):
-    """A lab whose replicas are spread over three racks, and a function that runs deploys on it."""
-    inventory, labs = in_racks(folder), provisioned(lab_beside("t"), ready, *options)
-    cluster = next(labs)
+def racked(kind, ready, folder, *options, release):
+    """A lab with brokers in three racks, and a function that runs deploys on it."""
+    inventory, cluster = in_racks(folder), Cluster(lab_beside(kind), ready=ready)
 
-    def run(deploy, *more):
+    def run(deploy, *more, codes=(0,)):
         result = cluster.python("-m", "pyinfra", inventory, deploy, "--json", *IN_BATCHES, *more)
-        assert result.returncode == 0, result.stderr[-4000:]
+        print(result.stderr)
+        assert result.returncode in codes
         return json.loads(result.stdout)
 
     try:
+        cluster.up(*options, release=release)
         run(SITE, "-y")
-        run("deploys/move_partitions.py", "-y")
+        client = ("strongbox", "client", "-i", INVENTORY, "--out", str(cluster.lab.clients))
+        for who in (("admin", "--operator"), ("demo",)):
+            issued = cluster.python("-m", *client, *who)
+            assert issued.returncode == 0, issued.stderr
         yield cluster, run
     finally:
-        next(labs, None)
+        cluster.down()
 
 
 def batches(results):
@@ -41,7 +47,7 @@ def batches(results):
 def test_a_change_takes_three_rounds_and_one_for_the_leader(ready, tmp_path):
     size = ("--driver", "nspawn", "--zookeepers", "1", "--brokers", BROKERS)
     heap = ("--data", "kafka_heap=300m")
-    with racked(ready, tmp_path, *size) as (cluster, run):
+    with racked("t", ready, tmp_path, *size, release=KAFKA_3) as (cluster, run):
         with cluster.under_load("batches", tmp_path / "done", 100, "--partitions", "48") as report:
             before, leader = cluster.pids(), active_controller(cluster)
             plan = [it for it in run(SITE, "--dry", *heap)["plan"] if "batch" in it["name"]]
@@ -55,7 +61,7 @@ def test_a_change_takes_three_rounds_and_one_for_the_leader(ready, tmp_path):
 
 def test_hosts_with_encrypted_volumes_reboot_in_three_rounds(ready, tmp_path):
     size = ("--driver", "uml", "--controllers", "1", "--brokers", "6")
-    with racked(ready, tmp_path, *size) as (cluster, run):
+    with racked("x", ready, tmp_path, *size, release=KAFKA_4) as (cluster, run):
         before = cluster.everywhere(BOOT)
         with cluster.under_load("batches", tmp_path / "done", 50, "--partitions", "24") as report:
             done = batches(run(PATCH, "-y", "--data", "patch_reboot=True"))
@@ -64,3 +70,5 @@ def test_hosts_with_encrypted_volumes_reboot_in_three_rounds(ready, tmp_path):
         cluster.hang_up()
         after = cluster.everywhere(BOOT)
         assert not [name for name in before if before[name] == after[name]]
+        claims = {claim["id"]: claim for claim in run(VERIFY, codes=(0, 1, 2))["claims"]}
+        assert [it["outcome"] for it in claims["kafka.racks"]["answers"]] == ["holds"]
