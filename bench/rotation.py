@@ -46,12 +46,12 @@ echo $(systemctl show -P ExecMainStartTimestampMonotonic kafka zookeeper kafka-c
 """
 
 
-def _seen() -> dict[str, list[str]]:
-    return {host.name: LAB.ssh(host.name, _SEEN).splitlines() for host in LAB.lab.hosts()}
+def _seen(lab: OwnLab) -> dict[str, list[str]]:
+    return {host.name: lab.ssh(host.name, _SEEN).splitlines() for host in lab.lab.hosts()}
 
 
-def _since(before: dict[str, list[str]]) -> dict[str, int]:
-    hosts = [(before[name], now) for name, now in _seen().items()]
+def _since(lab: OwnLab, before: dict[str, list[str]]) -> dict[str, int]:
+    hosts = [(before[name], now) for name, now in _seen(lab).items()]
     return {
         "isr_shrinks": sum(int(now[0]) - int(then[0]) for then, now in hosts),
         "elections": sum(int(now[1]) - int(then[1]) for then, now in hosts),
@@ -59,17 +59,20 @@ def _since(before: dict[str, list[str]]) -> dict[str, int]:
     }
 
 
-def under_load(rate: int, work: Any) -> dict[str, Any]:
-    """The report of `lab.load` while *work* is done, and what it took."""
-    clients, before = LAB.lab.clients, _seen()
+def under_load(rate: int, work: Any, *more: str, lab: OwnLab = LAB) -> dict[str, Any]:
+    """Return the report of `lab.load` while *work* is done, and what it took.
+
+    :param more: options of `lab.load`.
+    """
+    clients, before = lab.lab.clients, _seen(lab)
     with tempfile.TemporaryDirectory() as folder:
         done = Path(folder) / "done"
         load = subprocess.Popen(
             [sys.executable, "-m", "lab", "exec", "--", sys.executable, "-m", "lab.load",
              "--topic", "rotation", "--rate", str(rate), "--messages", "900000",
              "--client", str(clients / "demo/librdkafka.properties"),
-             "--admin", str(clients / "admin/librdkafka.properties"), "--until", str(done)],
-            cwd=PROJECT, env=LAB.environment(), stdout=subprocess.PIPE, stderr=subprocess.PIPE,
+             "--admin", str(clients / "admin/librdkafka.properties"), "--until", str(done), *more],
+            cwd=PROJECT, env=lab.environment(), stdout=subprocess.PIPE, stderr=subprocess.PIPE,
             text=True,
         )  # fmt: skip
         time.sleep(5)  # the load is even by then
@@ -82,7 +85,7 @@ def under_load(rate: int, work: Any) -> dict[str, Any]:
     dropped = [line for line in report["client_errors"] if re.search("isconnect|reset|SSL", line)]
     return (
         report
-        | _since(before)
+        | _since(lab, before)
         | {
             "seconds": round(seconds, 1),
             "dropped": len(dropped),

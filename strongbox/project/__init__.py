@@ -77,6 +77,8 @@ def _of_cluster(name: str, example: str, first: str) -> Iterator[tuple[str, str]
     for folder, source in (("inventories", example), ("group_data", "onprem")):
         text = _text(f"{folder}/{source}.py")
         text = text.replace(f"{source}.py", f"{name}.py").replace(_EXAMPLE_CLUSTER, name)
+        # Off in the example, as existing clusters may use that file directly from a clone.
+        text = text.replace("_ZONES_AS_RACKS = False", "_ZONES_AS_RACKS = True")
         yield f"{folder}/{name}.py", text
 
 

@@ -15,6 +15,7 @@ from hypothesis import example, given
 from hypothesis import strategies as st
 from moto import mock_aws
 
+from strongbox import project
 from strongbox.declared.cluster import Declared, load
 from strongbox.roles.ebs import aws as module
 from strongbox.roles.ebs import work
@@ -332,7 +333,7 @@ def test_tags_of_another_cluster_are_not_ours(aws, node, ec2):
 
 
 @pytest.mark.parametrize(("kind", "name"), [("controller", "controller"), ("zookeeper", "zk")])
-def test_the_aws_inventory(aws, node, ec2, monkeypatch, kind, name):
+def test_the_aws_inventory(aws, node, ec2, monkeypatch, tmp_path, kind, name):
     tag = f"with-{kind}"
     ids = [node.settings.instance]
     more = ec2.run_instances(ImageId="ami-00000001", MinCount=6, MaxCount=6)["Instances"]
@@ -374,6 +375,11 @@ def test_the_aws_inventory(aws, node, ec2, monkeypatch, kind, name):
     assert layout["main"].device.endswith(volume.replace("-", ""))
     assert layout["data1"].ebs_volume == "vol-00000000000000000"
     assert cluster.nodes["kafka1"].ebs.instance == ids[0]
+
+    assert "kafka_rack" not in hosts["kafka1"], "existing clusters may use the example directly"
+    project.write(tmp_path / "new", "aws")
+    new = dict(runpy.run_path(str(tmp_path / "new/inventories/new.py"))["brokers"])
+    assert new["kafka1"]["kafka_rack"] == dns["Placement"]["AvailabilityZone"]
 
     monkeypatch.setenv("STRONGBOX_CLUSTER", "absent")
     with pytest.raises(AwsError, match="no instance has the tag strongbox:cluster=absent"):
