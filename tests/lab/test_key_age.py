@@ -4,6 +4,7 @@ import datetime
 import json
 import re
 import shlex
+from contextlib import suppress
 
 import pyrage
 import pytest
@@ -37,7 +38,11 @@ def aged(ready):
     with pytest.MonkeyPatch.context() as patch:
         patch.setattr(pyrage, "passphrase", FastAge)
         folder = made.lab.authority_dir
-        new_authority.create(folder, "lab", passphrase(made), THEN, names=[AuthorityName.CLIENTS])
+        with suppress(authority.AuthorityMissing):  # the other CAs, which the next call adds
+            new_authority.create(
+                folder, "lab", passphrase(made), THEN, names=[AuthorityName.CLIENTS]
+            )
+        new_authority.create(folder, "lab", passphrase(made), datetime.datetime.now(datetime.UTC))
     yield from provisioned(made.lab, ready, *HOSTS)
 
 
