@@ -89,6 +89,14 @@ def test_other_runs_go_ahead(peers):
     assert problems(dict(zip("ab", peers, strict=True))) == []
 
 
+def test_hosts_with_an_old_system_get_one_line_that_names_a_newer_one():
+    old = Clients(False, False, False)
+    (line,) = problems(
+        {"a": broker("internal", clients=old), "b": replace(CONTROLLER, clients=old)}
+    )
+    assert line.startswith("a, b: ") and "use Debian 13" in line
+
+
 def test_a_repair_does_not_lock_out_a_host_outside_the_limit():
     peers = {
         "a": broker("internal", process=requiring("internal")),

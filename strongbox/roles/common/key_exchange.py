@@ -92,9 +92,11 @@ def problems_of(peer: Peer, listeners: Listeners) -> Iterator[str]:
     if lacking := _lacking_tools(peer) if listeners.declared else "":
         yield (
             f"{lacking} no hybrid key exchange, so health checks and verify.py could not connect "
-            f"from there with {_settings(listeners.declared)} = 'hybrid': use a system with "
-            f"OpenSSL 3.5 or later, or set 'any'; {_HELP}"
+            f"from there with {_settings(listeners.declared)} = 'hybrid': use Debian 13, which "
+            "has OpenSSL 3.5 and, for common_java, openjdk-25-jre-headless (Debian 12 has "
+            f"neither), or set 'any'; {_HELP}"
         )
+        return  # no other Java would help on this system
     java = _java_problem(peer)
     needed = _settings(listeners.declared, [*peer.hybrid, *peer.uses])
     # A process that a listener already locks out can only gain from a restart. One that the run
