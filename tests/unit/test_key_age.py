@@ -9,6 +9,7 @@ import time
 from dataclasses import replace
 
 import pytest
+from rich.console import Console
 
 from strongbox.roles.common.assets import AES_256, Key, KeyKind, Listing, all_of, collect
 from strongbox.roles.common.claims import CouldNotLook
@@ -20,7 +21,7 @@ from strongbox.roles.custody.service_keys import shared_kms_key
 from strongbox.roles.evidence import judge
 from strongbox.roles.evidence.key_age import KEY_AGE, check_ages, due_metrics
 from strongbox.roles.evidence.model import Outcome
-from strongbox.roles.evidence.report import write
+from strongbox.roles.evidence.report import show, write
 from strongbox.roles.messages.part import Messages
 from strongbox.roles.tls import assets as tls_assets
 from strongbox.roles.tls import authority, identities, leaf, new_authority
@@ -128,6 +129,7 @@ def test_a_key_is_due_and_alerted_before_it_fails(limit, due_at):
         ({"evidence_cryptoperiod_days": {"custody": 9}}, "not a kind of key: use machine"),
         ({"evidence_cryptoperiod_days": {"ca": 0}}, "must be 1 to 36500 days"),
         ({"evidence_key_dates": {"k": "soon"}}, "is not a date"),
+        ({"evidence_key_dates": {"k": 20261227}}, "'20261227' is not a date"),
         ({"evidence_key_dates": {"k": "9999-12-31"}}, "correct the year"),
     ],
 )
@@ -216,10 +218,18 @@ def test_an_age_recipient(site, kind):
     (old,), topics = site.settings["custody_recipients"], {"messages_topics": {"orders": ORDERS}}
     assert of_kind(kind, broker(site, **topics)).outcome is Outcome.UNKNOWN
     steps = rotation(of_kind(kind, broker(site, **topics, evidence_key_dates={old: THEN.date()})))
-    (setting,) = re.findall(r"replace the recipient in (\w+)", steps)
+    (setting,) = re.findall(r"\w+_recipients", steps)
     new = identity.create(site.folder / "new.age")
-    replaced = {setting: [new] if kind == "wrapping" else {"orders": [new]}}
-    here = broker(site, **topics, **replaced, evidence_key_dates={new: str(today())})
+    if kind == "wrapping":
+        assert f"`{identity.MAKE}`" in steps
+        changed = {setting: [new]}
+    else:
+        assert "`python -m strongbox_messages reader FILE`" in steps and "custody" not in steps
+        changed = {
+            setting: {"orders": [old], "next": [new]},
+            "messages_topics": {"orders": ORDERS | {"keys": ["age:next", "age:orders"]}},
+        }
+    here = broker(site, **topics | changed, evidence_key_dates={new: str(today())})
     assert of_kind(kind, here).outcome is Outcome.HOLDS
 
 
@@ -294,6 +304,27 @@ def test_a_declared_date_that_a_report_refutes_does_not_keep_a_key_from_being_du
     assert due() == set()
     write(report(Listing(keys), THEN), "evidence")
     assert due() == {Purpose.VOLUME}
+
+
+@pytest.mark.parametrize(
+    ("key", "gaps", "words"),
+    [
+        (replace(KEY, id="other"), (), "k matches no key"),
+        (replace(KEY, created=ago(9)), (), "k has a recorded date"),
+        (replace(KEY, date_error="not asked"), (), "k takes its date from its key service"),
+        (replace(KEY, id="other"), ("a header is unreadable",), ""),
+        (KEY, (), ""),
+    ],
+)
+def test_an_ignored_date_is_pointed_out_and_is_no_finding(key, gaps, words):
+    plain = report(Listing((key,), gaps))
+    periods = Cryptoperiods(EVERY_KIND, {"k": today()})
+    dated = replace(plain, inventory=replace(plain.inventory, periods=periods))
+    console = Console(record=True, width=200)
+    show(dated, console)
+    for text in (console.export_text(), dated.as_html("")):
+        assert (f"evidence_key_dates: {words}" in text) == bool(words)
+    assert dated.verdict == plain.verdict
 
 
 def test_a_former_key_is_listed_while_it_opens_the_volume(tmp_path):

@@ -7,6 +7,8 @@ from dataclasses import replace
 from functools import cache
 
 from strongbox.roles.common.assets import Key, KeyKind
+from strongbox.roles.common.cryptoperiods import DATES_SETTING
+from strongbox.roles.custody import identity
 from strongbox.roles.custody.service_keys import Use, age_key, kms_key, service_key, vault_key
 from strongbox.roles.custody.settings import CUSTODIANS, CustodySettings
 
@@ -25,12 +27,14 @@ def wrapping_keys(settings: CustodySettings, ask: bool) -> tuple[Key, ...]:
 
 
 def _age(settings: CustodySettings, use: Use) -> Iterator[Key]:
-    then = (
+    rotation = (
+        f"create an identity with `{identity.MAKE}`, replace the recipient in custody_recipients, "
+        f"add the new one to {DATES_SETTING}, then "
         "run `pyinfra INVENTORY deploys/rotate_volume_keys.py --data volumes_rotate=all` with "
         "both the old and the new identity in custody_identity_file"
     )
     for recipient in settings.recipients:
-        yield age_key(use, recipient, "custody_recipients", then)
+        yield age_key(use, recipient, "custody_recipients", rotation)
 
 
 def _kms(settings: CustodySettings, use: Use) -> Iterator[Key]:

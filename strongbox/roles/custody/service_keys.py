@@ -12,8 +12,7 @@ from dataclasses import dataclass, replace
 from functools import cache
 
 from strongbox.roles.common.assets import AES_256, AES_256_GCM, Algorithm, Key, KeyKind
-from strongbox.roles.common.cryptoperiods import DATES_SETTING
-from strongbox.roles.custody import aws_kms, identity
+from strongbox.roles.custody import aws_kms
 from strongbox.roles.custody.kms import as_option
 from strongbox.roles.custody.protocol import CustodyError
 from strongbox.roles.custody.quiet_logs import quiet
@@ -35,8 +34,8 @@ class Use:
     ask: bool = False
 
 
-def age_key(use: Use, recipient: str, setting: str, then: str) -> Key:
-    """:param then: what is left to do once the new recipient is declared."""
+def age_key(use: Use, recipient: str, setting: str, rotation: str) -> Key:
+    """:param setting: the one that lists the recipient."""
     return Key(
         id=recipient,
         name=f"{use.name} {recipient}",
@@ -48,8 +47,7 @@ def age_key(use: Use, recipient: str, setting: str, then: str) -> Key:
         material="private-key",
         protection="its holder",
         kind=use.kind,
-        rotation=f"create an identity with `{identity.MAKE}`, replace the recipient in {setting}, "
-        f"add the new one to {DATES_SETTING}, then {then}",
+        rotation=rotation,
     )
 
 

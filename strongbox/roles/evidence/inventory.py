@@ -17,7 +17,7 @@ from strongbox.roles.common.assets import (
     Protocol,
 )
 from strongbox.roles.common.claims import counted
-from strongbox.roles.common.cryptoperiods import Cryptoperiods
+from strongbox.roles.common.cryptoperiods import DATES_SETTING, Cryptoperiods
 from strongbox.roles.common.text import few
 from strongbox.roles.evidence.key_age import FirstListed
 
@@ -95,6 +95,25 @@ class Inventory:
             if isinstance(key, Key) and key.kind and key.has_editable_date
         }
         return Inventory(today, [*entries], gaps, periods, {**undated, **first_listed})
+
+    @property
+    def ignored_dates(self) -> list[str]:
+        """Return a line for each declared date without effect. A gap could hide the key of any."""
+        if self.gaps:
+            return []
+        lines = []
+        for key_id in self.periods.dates:
+            keys = [it for it, _ in self.entries if isinstance(it, Key) and it.id == key_id]
+            if not keys:
+                why = "matches no key: correct the ID, or remove the entry"
+            elif all(key.created for key in keys):
+                why = "has a recorded date: remove the entry"
+            elif all(key.created or key.date_error for key in keys):
+                why = "takes its date from its key service: remove the entry"
+            else:
+                continue
+            lines.append(f"{DATES_SETTING}: {key_id} {why}")
+        return lines
 
     def key_rows(self, certificates: bool) -> dict[KeyRow, list[str]]:
         """Return the rows of keys or of certificates, each with its hosts."""

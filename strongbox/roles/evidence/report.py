@@ -415,6 +415,7 @@ def show(report: Report, console: Console, every: bool = False) -> None:
          report.names(line.hosts), line.text)
         for line in report.lines(Outcome.UNKNOWN)
     ))  # fmt: skip
+    table("ignored dates", "yellow", ((line,) for line in report.inventory.ignored_dates))
     table("weaker settings", "yellow", (
         (report.names(hosts), choice) for choice, hosts in report.weaker.items()
     ))  # fmt: skip

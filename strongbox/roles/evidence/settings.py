@@ -48,7 +48,9 @@ def _cryptoperiods(days: dict[str, int]) -> dict[str, int]:
 
 
 def _key_date(value: object) -> str:
-    if not "1970" <= (day := _day(value)) < "3000":
+    if (day := _day(value)) != str(value):  # ISO 8601 also has 20270331 and 2027-W13
+        raise ValueError(f"{str(value)!r} is not a date: write it as '2027-03-31'")
+    if not "1970" <= day < "3000":
         raise ValueError(f"{day} cannot be the date of a key: correct the year")
     return day
 

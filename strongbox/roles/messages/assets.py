@@ -8,6 +8,7 @@ from pathlib import Path
 from urllib.parse import urlsplit
 
 from strongbox.roles.common.assets import AES_256_GCM, Algorithm, Key, KeyKind
+from strongbox.roles.common.cryptoperiods import DATES_SETTING
 from strongbox.roles.common.text import few
 from strongbox.roles.custody.custodian import certificates
 from strongbox.roles.custody.service_keys import Use, age_key, kms_key, vault_key
@@ -57,12 +58,15 @@ def _of_key(
         path = f"{settings.vault_namespace.strip('/')}/{name}".lstrip("/")
         yield vault_key(use, path, _vault_address(settings), client)
     else:
-        then = (
-            "update each application with `strongbox messages settings -i INVENTORY NAME`; its "
-            "reader needs the old identity too, until the old records are deleted"
+        rotation = (
+            "have each reader create an identity with `python -m strongbox_messages reader FILE`, "
+            "add the recipients to messages_age_recipients under a new key name and to "
+            f'{DATES_SETTING}, then move the topics to that key: see "Rotate a key" in '
+            "`strongbox help messages`. Readers need the old identity too, until the old records "
+            "are deleted"
         )
         for recipient in settings.age_recipients[name]:
-            yield age_key(use, recipient, "messages_age_recipients", then)
+            yield age_key(use, recipient, "messages_age_recipients", rotation)
 
 
 def _vault_address(settings: MessagesSettings) -> str:
