@@ -11,7 +11,7 @@ from strongbox.roles.tls.key_services.settings import connect
 @click.command(name="policy")
 @inventory_option
 def ca_policy(inventory: str) -> None:
-    """Print least-privilege policies for the service that holds the CA keys.
+    """Print least-privilege policies for the CA key service.
 
     One policy signs, which is all that the renewal timer needs; one reads the keys' properties,
     for deploys/verify.py; one creates keys. Contacts no host and no key service.

@@ -18,6 +18,7 @@ from dataclasses import dataclass, field
 from typing import Literal
 
 from strongbox.roles.common.host.key_exchange import Clients, Process
+from strongbox.roles.common.systems import HYBRID_JAVA
 
 KeyExchange = Literal["any", "hybrid"]
 _HELP = "see `strongbox help key-exchange`"
@@ -93,7 +94,7 @@ def problems_of(peer: Peer, listeners: Listeners) -> Iterator[str]:
         yield (
             f"{lacking} no hybrid key exchange, so health checks and verify.py could not connect "
             f"from there with {_settings(listeners.declared)} = 'hybrid': use Debian 13, which "
-            "has OpenSSL 3.5 and, for common_java, openjdk-25-jre-headless (Debian 12 has "
+            f"has OpenSSL 3.5 and, for common_java, {HYBRID_JAVA} (Debian 12 has "
             f"neither), or set 'any'; {_HELP}"
         )
         return  # no other Java would help on this system
@@ -109,7 +110,7 @@ def problems_of(peer: Peer, listeners: Listeners) -> Iterator[str]:
     if java and needed:
         yield (
             f"{java}, but {needed} = 'hybrid' needs it: install a Java with X25519MLKEM768, such "
-            f"as Debian 13's openjdk-25-jre-headless, and set common_java to it; {_HELP}"
+            f"as Debian 13's {HYBRID_JAVA}, and set common_java to it; {_HELP}"
         )
     elif is_classical and coming:
         yield (

@@ -12,6 +12,9 @@ from enum import StrEnum
 
 from strongbox.roles.common.packages import MANAGERS, Manager
 
+# Debian 13's package of a Java with hybrid key exchange.
+HYBRID_JAVA = "openjdk-25-jre-headless"
+
 
 class Need(StrEnum):
     """What hosts need. Where a system has no other name for it, it is the package's."""
