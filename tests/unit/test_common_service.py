@@ -1,6 +1,7 @@
 """What is told of a service, and how long it is waited for: with a clock of the test's own."""
 
 import os
+import re
 import shlex
 import subprocess
 from pathlib import Path
@@ -12,17 +13,17 @@ from strongbox.roles.common.host import service as host_service
 from strongbox.roles.common.host.paths import regular
 from strongbox.roles.common.host.service import service
 from strongbox.roles.common.java_host import stores_digest_command
-from strongbox.roles.common.service import renewed_command, start_commands
+from strongbox.roles.common.service import reload_command, renewed_command, start_commands
 from tests.speed import until
 
-# Each look at the clock is 5 s later, and the process has used so many hundredths of a second more.
+# Each pause takes 5 s, and the process has used so many hundredths of a second more.
 CLOCK = """\
 #!/bin/sh
 read -r now pid used <{folder}/now; now=$((now + 5)); used=$((used + {ticks}))
 {more}
 echo "$now $pid $used" >{folder}/now; mkdir -p {folder}/$pid
 echo "$pid (java (x) y) {state} 1 1 1 0 -1 0 0 0 0 0 $used 0 0 0 20" >{folder}/$pid/stat
-echo $now
+echo "$now.25 1.50" >{folder}/uptime
 """
 # Somebody sets the host's other clock all the time.
 SET_CLOCK = '#!/bin/sh\nexec /bin/date --date="$(shuf -i 1-9 -n 1) years" "$@"\n'
@@ -45,11 +46,11 @@ def waited(folder, ticks, ready_after=10**9, more="", failed=1, state="S"):
     tools = folder / "tools"
     tools.mkdir()
     (folder / "now").write_text("0 7 0\n")
+    (folder / "uptime").write_text("0.25 1.50\n")
     for name, text in (
-        ("cut", CLOCK.format(folder=folder, ticks=ticks, more=more, state=state)),
+        ("sleep", CLOCK.format(folder=folder, ticks=ticks, more=more, state=state)),
         ("date", SET_CLOCK),
         ("systemctl", SYSTEMCTL.format(folder=folder, failed=failed)),
-        ("sleep", "#!/bin/sh\n"),
     ):
         (tools / name).write_text(text)
         (tools / name).chmod(0o755)
@@ -67,6 +68,11 @@ def test_one_that_stands_still_is_given_up_when_its_time_is_over(tmp_path):
     status, seconds, said = waited(tmp_path, ticks=50)
     assert (status, 60 <= seconds < 70) == (1, True)
     assert "kafka did not come back within 60 s: look at the log" in said
+
+
+def test_waiting_starts_no_process_to_read_the_clock():
+    *_, wait = start_commands("kafka", "start", "false", 60, "")
+    assert re.findall(r"\$\((\w+)", str(wait)) == ["systemctl", "uname"]
 
 
 def test_one_that_is_frozen_is_told_with_the_remedy(tmp_path):
@@ -123,6 +129,16 @@ def test_a_service_that_systemd_does_not_tell_of_is_not_taken_for_one_that_is_do
     tool(tmp_path, monkeypatch, "echo 'Failed to get properties: Connection timed out' >&2; exit 1")
     with pytest.raises(subprocess.CalledProcessError):
         service("kafka", [], [])
+
+
+@pytest.mark.parametrize("is_enabled", [True, False])
+def test_changed_units_are_reloaded_once_before_the_start(tmp_path, monkeypatch, is_enabled):
+    """`systemctl enable` reloads too, unless it is told not to."""
+    tool(tmp_path, monkeypatch, f'[ $1 != is-enabled ] || exit {int(not is_enabled)}; echo "$*"')
+    said = subprocess.check_output(["sh", "-c", reload_command("kafka")], text=True)
+    assert said == "daemon-reload\n" * is_enabled
+    begin, _ = start_commands("kafka", "start", "true", 60, "")
+    assert str(begin).startswith("systemctl enable --quiet kafka.service && ")
 
 
 def tool(folder, monkeypatch, does):

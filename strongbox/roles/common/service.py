@@ -12,6 +12,7 @@ from strongbox.roles.common.waiting import WaitCommand
 
 #: Shell for the seconds since the host has booted: nobody sets that clock.
 UPTIME = "$(cut -d . -f 1 /proc/uptime)"
+_READ_CLOCK = "IFS=. read -r now _ </proc/uptime"  # the same, without a process
 
 
 def renewed_command(unit: str, digest: str, timeout_s: float) -> StringCommand:
@@ -53,9 +54,9 @@ def record_stores_command(unit: str, digest: str) -> StringCommand:
 # that still works is waited for: the same one as before, with a quarter of a processor since. One
 # that is started again and again is not, nor one that would work for ever.
 _WAIT = """\
-began={now}; looked=$began; asked=0; pid=; used=0; works=; why=
+{clock}; began=$now; looked=$began; asked=0; pid=; used=0; works=; why=
 until {ready}; do
-now={now}
+{clock}
 if [ $((now - looked)) -ge {look_s} ]; then
 before="$pid $used"; pid=$(systemctl show -P MainPID {unit}.service); used=0
 stat=; read -r stat 2>/dev/null <"/proc/$pid/stat" || :
@@ -81,6 +82,12 @@ _FAILED_S = 3  # between two questions to systemd, which take processor time fro
 BESIDE_S = 120
 
 
+def reload_command(unit: str) -> str:
+    """Has systemd read the unit's changed files. One that is not enabled yet can do without: the
+    run goes on to `start_commands`, whose ``systemctl enable`` reloads all units."""
+    return f"! systemctl is-enabled --quiet {unit}.service 2>/dev/null || systemctl daemon-reload"
+
+
 def start_commands(unit: str, verb: str, ready: str, timeout_s: int, hint: str) -> Commands:
     """Starts or restarts the unit and waits until the *ready* command succeeds.
 
@@ -96,7 +103,7 @@ def start_commands(unit: str, verb: str, ready: str, timeout_s: int, hint: str) 
         f"{unmounted(unit)}; fi"
     )
     script = _WAIT.format(
-        now=UPTIME,
+        clock=_READ_CLOCK,
         ready=ready,
         unit=unit,
         timeout_s=timeout_s,
