@@ -131,12 +131,12 @@ def test_a_service_that_systemd_does_not_tell_of_is_not_taken_for_one_that_is_do
         service("kafka", [], [])
 
 
-@pytest.mark.parametrize("is_enabled", [True, False])
-def test_changed_units_are_reloaded_once_before_the_start(tmp_path, monkeypatch, is_enabled):
+@pytest.mark.parametrize("state", ["is-enabled", "is-active", "is-new"])
+def test_changed_units_are_reloaded_once_before_the_start(tmp_path, monkeypatch, state):
     """`systemctl enable` reloads too, unless it is told not to."""
-    tool(tmp_path, monkeypatch, f'[ $1 != is-enabled ] || exit {int(not is_enabled)}; echo "$*"')
+    tool(tmp_path, monkeypatch, f'case $1 in {state}) ;; is-*) exit 1 ;; *) echo "$*" ;; esac')
     said = subprocess.check_output(["sh", "-c", reload_command("kafka")], text=True)
-    assert said == "daemon-reload\n" * is_enabled
+    assert said == "daemon-reload\n" * (state != "is-new")
     begin, _ = start_commands("kafka", "start", "true", 60, "")
     assert str(begin).startswith("systemctl enable --quiet kafka.service && ")
 

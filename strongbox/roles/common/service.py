@@ -83,9 +83,12 @@ BESIDE_S = 120
 
 
 def reload_command(unit: str) -> str:
-    """Has systemd read the unit's changed files. One that is not enabled yet can do without: the
-    run goes on to `start_commands`, whose ``systemctl enable`` reloads all units."""
-    return f"! systemctl is-enabled --quiet {unit}.service 2>/dev/null || systemctl daemon-reload"
+    """Has systemd read the unit's changed files. One that is neither enabled nor active can do
+    without: the run goes on to `start_commands`, whose ``systemctl enable`` reloads all units."""
+    return (
+        f"if systemctl is-enabled --quiet {unit}.service 2>/dev/null || "
+        f"systemctl is-active --quiet {unit}.service; then systemctl daemon-reload; fi"
+    )
 
 
 def start_commands(unit: str, verb: str, ready: str, timeout_s: int, hint: str) -> Commands:
