@@ -2,16 +2,17 @@
 
 from __future__ import annotations
 
-from strongbox.roles.audit.files import AuditHost, wanted
+from strongbox.roles.audit.files import UNIT, AuditHost, wanted
 from strongbox.roles.audit.operations import sender_runs, unused_absent
 from strongbox.roles.common.operations import managed_paths
+from strongbox.roles.common.service import reload_command
 
 
 def install(node: AuditHost) -> None:
     managed_paths(
         name="Audit: configuration and units",
         wanted=wanted(node),
-        after=["systemctl daemon-reload"],
+        after=[reload_command(UNIT)],
     )
 
 

@@ -43,6 +43,7 @@ from strongbox.roles.common.rounds import Rounds
 from strongbox.roles.common.service import (
     Service,
     record_stores_command,
+    reload_command,
     renewed_command,
     start_commands,
 )
@@ -220,7 +221,7 @@ class Lifecycle(Generic[Node, Seen]):
         managed_paths(
             name=f"{self.title}: configuration and unit",
             wanted=self.wanted(node),
-            after=["systemctl daemon-reload"],
+            after=[reload_command(node.layout.service)],
         )
 
     def start_down(

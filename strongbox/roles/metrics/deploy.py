@@ -3,7 +3,8 @@
 from __future__ import annotations
 
 from strongbox.roles.common.operations import installed_archive, managed_paths
-from strongbox.roles.metrics.files import MetricsHost, folders, wanted
+from strongbox.roles.common.service import reload_command
+from strongbox.roles.metrics.files import UNIT, MetricsHost, folders, wanted
 from strongbox.roles.metrics.operations import (
     exporter_absent,
     exporter_installed,
@@ -38,7 +39,7 @@ def configure(node: MetricsHost | None, root: str) -> None:
     managed_paths(
         name="Metrics: configuration and units",
         wanted=wanted(node),
-        after=["systemctl daemon-reload"],
+        after=[reload_command(UNIT)],
     )
 
 
