@@ -1,0 +1,1 @@
+"""Loads the inventory and its group_data into a typed cluster, validated as a whole."""

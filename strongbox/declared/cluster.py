@@ -12,7 +12,7 @@ from functools import cached_property
 from pathlib import Path
 from typing import Any, get_type_hints
 
-from strongbox.declared.services import BROKERS as BROKERS  # where deploys import them from
+from strongbox.declared.services import BROKERS as BROKERS  # re-exported for deploys
 from strongbox.declared.services import CONNECT, CONTROLLERS, GROUPS, SERVICES
 from strongbox.declared.services import ZOOKEEPERS as ZOOKEEPERS
 from strongbox.declared.workers import with_denials
@@ -63,9 +63,9 @@ from strongbox.roles.zookeeper.settings import ZookeeperSettings
 
 @dataclass(frozen=True)
 class Node:
-    """One host: what it is called, where it is reached, and the settings of each of its roles.
+    """One host of the inventory, with its name and the validated settings of each role.
 
-    ``service`` are those of what it runs.
+    ``service`` has the settings of the service that it runs.
     """
 
     name: str
@@ -91,42 +91,48 @@ class Node:
 
     @property
     def unit(self) -> str:
-        """Name of the service, for systemd too."""
+        """The name of the host's service, which is also its systemd unit."""
         return self.service.unit
 
     @property
     def zookeeper(self) -> ZookeeperSettings | None:
+        """The host's ZooKeeper settings, or None if it runs another service."""
         return self.service if isinstance(self.service, ZookeeperSettings) else None
 
     @property
     def kafka(self) -> KafkaSettings | None:
+        """The host's broker settings, or None if it runs another service."""
         return self.service if isinstance(self.service, KafkaSettings) else None
 
     @property
     def controller(self) -> ControllerSettings | None:
+        """The host's KRaft controller settings, or None if it runs another service."""
         return self.service if isinstance(self.service, ControllerSettings) else None
 
     @property
     def connect(self) -> ConnectSettings | None:
+        """The host's Kafka Connect settings, or None if it runs another service."""
         return self.service if isinstance(self.service, ConnectSettings) else None
 
 
-#: All settings that there are: of a host's service, those of each.
+#: The settings classes of all roles, including that of every service.
 ROLES: tuple[type[RoleSettings], ...] = tuple(
     role
     for kind in list(get_type_hints(Node).values())[1:]
     for role in ([item.settings for item in SERVICES] if kind is ServiceSettings else [kind])
 )
-#: Former key -> current one, of all settings that were renamed.
+#: The current key for each former key of a renamed setting.
 FORMER_KEYS = {old: new for role in ROLES for old, new in role.former_keys().items()}
 
 
-@dataclass(frozen=True, eq=False)  # so that what is made of it can be kept
+# hashed by identity, so that values derived from it can be cached
+@dataclass(frozen=True, eq=False)
 class Cluster:
-    """
-    :param migration: how far its hosts are, of a cluster that leaves ZooKeeper.
-    :param lost: hosts that leave it in this run, and cannot be reached.
-    :param left: nothing is left of the cluster of somebody else that its brokers joined.
+    """The declared cluster: all its hosts with their settings, and the values derived from them.
+
+    :param migration: the phase that its hosts have reached in a migration from ZooKeeper to KRaft.
+    :param lost: unreachable hosts that this run removes.
+    :param left: the takeover is complete, and nothing remains of the old cluster.
     """
 
     nodes: Mapping[str, Node]
@@ -135,7 +141,9 @@ class Cluster:
     left: bool = False
 
     def as_written(self, message: str) -> str:
-        """Return a message with the former keys of those settings that any host has by them."""
+        """Return a message with each setting's key replaced by its former key, if any host uses
+        that.
+        """
         return respell(message, self._spelling)
 
     @cached_property
@@ -150,7 +158,7 @@ class Cluster:
 
     @property
     def has_zookeeper(self) -> bool:
-        """Of its own, or that of a cluster that its brokers join."""
+        """Whether the cluster uses ZooKeeper: its own, or that of a cluster that it takes over."""
         return bool(self.zookeepers or (self.joins and self.joins.zookeeper))
 
     @property
@@ -159,45 +167,49 @@ class Cluster:
 
     @property
     def controllers_wait(self) -> bool:
-        """Whether others still do what they are for."""
+        """Whether the declared controllers are not in use yet, as ZooKeeper or old controllers hold
+        the metadata.
+        """
         if self.joins and self.joins.controllers:
             return self.joins.phase < adoption.Phase.SHARED
         return self.phase is Phase.ZOOKEEPER
 
     @property
     def shared(self) -> Node:
-        """Any host, for settings that are the same on all."""
+        """An arbitrary host, for reading settings that are the same on all."""
         return next(iter(self.nodes.values()))
 
     @property
     def kafka(self) -> KafkaSettings | None:
-        """Those of any broker, for settings that are the same on all; None without brokers."""
+        """The settings of an arbitrary broker, for those that are the same on all; None without
+        brokers.
+        """
         return next((node.kafka for node in self.brokers.values()), None)
 
     @property
     def joins(self) -> Joined | None:
-        """The cluster of somebody else that its brokers join."""
+        """The existing cluster that the brokers join in a takeover, or None."""
         return self.kafka.joins if self.kafka else None
 
     @property
     def broker_names(self) -> dict[int, str]:
-        """Its brokers' hosts, by the brokers' numbers."""
+        """The host name of each broker, by broker ID."""
         return {node.kafka.broker_id: name for name, node in self.brokers.items() if node.kafka}
 
     @property
     def without(self) -> dict[str, Sequence[str]]:
-        """Hosts that this run is to leave out, by the setting that names them."""
+        """The hosts that this run must leave out, by the setting that names them."""
         node = self.shared
         return {"rotate_without": node.rotate.without, "volumes_without": node.volumes.without}
 
     @property
     def named(self) -> dict[str, Sequence[str]]:
-        """Hosts that are named for one run of one deploy, by the setting that does it."""
+        """The hosts that settings for a single run name, such as ``move_off``, by setting."""
         return {**self.without, "move_off": self.shared.move.off}
 
     @property
     def absent(self) -> frozenset[str]:
-        """Hosts that this run leaves out, as they are down."""
+        """The hosts that this run leaves out because they are down."""
         return self.lost.union(*self.without.values())
 
     @property
@@ -206,38 +218,44 @@ class Cluster:
 
     @property
     def authority_folder(self) -> Path:
-        """Of its authorities, and of the identities that they signed."""
+        """The folder of the cluster's CAs, and of the list of certificates that they issued."""
         return authority.folder_of(self.shared.tls.authority_dir, self.name)
 
     @property
     def messages(self) -> MessagesSettings:
+        """The message encryption settings, with the cluster's name as the default domain."""
         settings = self.shared.messages
         return settings.model_copy(update={"domain": settings.domain or self.name})
 
     @property
     def connectors(self) -> ConnectorsSettings:
-        """Those of its workers, which are the same on all."""
+        """The connector settings, which are the same on all Connect workers."""
         return next(iter(self.workers.values()), self.shared).connectors
 
     @property
     def run_by_workers(self) -> dict[str, Connector]:
-        """Also what copies from other clusters."""
+        """All connectors that the workers run, by name, including those that mirror other
+        clusters.
+        """
         return mirrors.connectors(self.connectors)
 
     @property
     def names_on_workers(self) -> frozenset[str]:
-        """By which brokers know workers and their connectors, which have no bundle."""
+        """The principal names of the Connect workers and their connectors, which get no client
+        bundle.
+        """
         return frozenset([PRINCIPAL, *self.run_by_workers] if self.workers else ())
 
     @property
     def topics_of_workers(self) -> tuple[str, ...]:
-        """How the names of those begin that workers make for themselves."""
+        """The name prefixes of the internal topics that Connect workers create."""
         return (f"{group(self.name)}-",) if self.workers else ()
 
     @property
     def access(self) -> AccessSettings:
-        """Also what message encryption says of writers and readers, and what workers and connectors
-        need."""
+        """The access settings, with the ACLs that message encryption, workers and connectors need
+        added.
+        """
         node = self.shared
         rights = dict(node.access.rights)
         for topic, item in node.messages.topics.items():
@@ -273,7 +291,9 @@ class Cluster:
 
     @cached_property
     def known_volumes(self) -> dict[str, str]:
-        """See `roles.volumes.files.known_volumes`. Made once, as every host's volumes need it."""
+        """The volumes of all hosts (`roles.volumes.files.known_volumes`). Cached, as every host
+        needs them.
+        """
         return known_volumes(
             self.name, {node.common.hostname: node.volumes for node in self.nodes.values()}
         )
@@ -284,40 +304,40 @@ class Cluster:
 
     @cached_property
     def workers(self) -> dict[str, Node]:
-        """Of Kafka Connect."""
+        """The Kafka Connect hosts, by name."""
         return {name: node for name, node in self.nodes.items() if node.connect is not None}
 
 
 def in_phase(cluster: Cluster, phase: adoption.Phase) -> Cluster:
-    """The same that has come so far on its way from a cluster of somebody else."""
+    """Return a copy of the cluster that is in the given phase of a takeover."""
 
-    def of(node: Node) -> Node:
+    def update_node(node: Node) -> Node:
         if node.kafka is None or node.kafka.joins is None:
             return node
         joins = None if phase is adoption.Phase.OWN else node.kafka.joins.in_phase(phase)
         return replace(node, service=node.kafka.model_copy(update={"joins": joins}))
 
-    nodes = {name: of(node) for name, node in cluster.nodes.items()}
+    nodes = {name: update_node(node) for name, node in cluster.nodes.items()}
     return replace(cluster, nodes=nodes, left=phase is adoption.Phase.OWN)
 
 
 @dataclass(frozen=True)
 class Declared:
-    """A host as the inventory has it."""
+    """A host's groups and raw data, as the inventory has them."""
 
     groups: Collection[str]
     data: Mapping[str, Any]
 
 
 def load(hosts: Mapping[str, Declared], connector_keys: Collection[str] = ()) -> Cluster:
-    """Checks all settings of all hosts and how they fit together.
+    """Validate the settings of all hosts, alone and against each other, and return the cluster.
 
     :param connector_keys: keys that belong to pyinfra's connectors, such as ``ssh_user``.
     :raises SettingsError: with one line for each problem.
     """
     problems: list[str] = []
     loaded: dict[str, list[Any]] = {}
-    # Such as the group that has the inventory file's name.
+    # Groups that hold every host, such as the one named after the inventory file.
     everywhere = set.intersection(*({*declared.groups} for declared in hosts.values()))
     for name, declared in sorted(hosts.items()):
         services = [item for item in SERVICES if item.group in declared.groups]
@@ -331,7 +351,8 @@ def load(hosts: Mapping[str, Declared], connector_keys: Collection[str] = ()) ->
             problems.append(f"{name}: is in none of the groups {', '.join(GROUPS)}: {remedy}")
             continue
         if len(services) > 1:
-            # The inventory, or a group of somebody's own, may have had that name before.
+            # The inventory file, or a user's own group, may have been named "connect" before that
+            # was a service.
             services = [item for item in services if item.group != CONNECT]
         if len(services) > 1:
             both = " and ".join(repr(item.group) for item in services)
@@ -359,20 +380,22 @@ def load(hosts: Mapping[str, Declared], connector_keys: Collection[str] = ()) ->
 
 
 def _shared(problems: Sequence[str], names: Collection[str]) -> list[str]:
-    """Each once, with all hosts that have it."""
-    having: dict[str, list[str]] = {}
+    """Merge identical problems of several hosts into one line that names them all."""
+    hosts_by_text: dict[str, list[str]] = {}
     for problem in dict.fromkeys(problems):
         name, _, rest = problem.partition(": ")
-        text, found = (rest, [name]) if name in names else (problem, [])
-        having.setdefault(text, []).extend(found)
-    return [f"{', '.join(found)}: {text}" if found else text for text, found in having.items()]
+        text, hosts = (rest, [name]) if name in names else (problem, [])
+        hosts_by_text.setdefault(text, []).extend(hosts)
+    return [
+        f"{', '.join(hosts)}: {text}" if hosts else text for text, hosts in hosts_by_text.items()
+    ]
 
 
 def _across(cluster: Cluster) -> list[str]:
-    def of(role: str) -> dict[str, Any]:
+    def settings_by_host(role: str) -> dict[str, Any]:
         return {name: getattr(node, role) for name, node in cluster.nodes.items()}
 
-    common, problems = of("common"), []
+    common, problems = settings_by_host("common"), []
     first = cluster.shared
     if len(names := {item.cluster for item in common.values()}) > 1:
         problems.append(f"common_cluster differs between hosts ({', '.join(sorted(names))})")
@@ -382,30 +405,30 @@ def _across(cluster: Cluster) -> list[str]:
     ):
         problems += [
             f"{role}_{field} differs between hosts: set it for all of them"
-            for field in disagreements(of(role), fields)
+            for field in disagreements(settings_by_host(role), fields)
         ]
     problems += [
         f"{role}_… settings differ between hosts: set them for all of them, in group_data/all.py"
         for role in ("access", "messages")
-        if any(item != getattr(first, role) for item in of(role).values())
+        if any(item != getattr(first, role) for item in settings_by_host(role).values())
     ]
     problems += _connectors(cluster)
     problems += _access(cluster)
     problems += _key_exchange(cluster)
     problems += _custody(cluster)
     problems += [line for node in cluster.nodes.values() for line in _metrics(node)]
-    problems += ebs_settings.problems(of("ebs"), first.custody.kms_key)
+    problems += ebs_settings.problems(settings_by_host("ebs"), first.custody.kms_key)
     problems += duplicates(common, "hostname")
     problems += _same_addresses(common)
     problems += tls_settings.problems(
-        of("tls"), {name: item.hostname for name, item in common.items()}
+        settings_by_host("tls"), {name: item.hostname for name, item in common.items()}
     )
     for setting, named in cluster.named.items():
-        there = cluster.brokers if setting == "move_off" else cluster.nodes
-        for name in sorted({*named} - there.keys()):
-            close = difflib.get_close_matches(name, list(there), n=1)
+        candidates = cluster.brokers if setting == "move_off" else cluster.nodes
+        for name in sorted({*named} - candidates.keys()):
+            close = difflib.get_close_matches(name, list(candidates), n=1)
             hint = f": did you mean {close[0]!r}?" if close else ""
-            what = "host" if there is cluster.nodes else "broker"
+            what = "host" if candidates is cluster.nodes else "broker"
             problems.append(f"{setting}: there is no {what} {name!r}{hint}")
     problems += [
         f"{name}: kafka_listeners: {item.name} cannot require both a certificate and a password "
@@ -426,15 +449,18 @@ def _across(cluster: Cluster) -> list[str]:
 
 
 def _accepted(evidence: EvidenceSettings) -> list[str]:
-    """Whoever misspells a setting would believe that its last day is watched."""
-    known = {key for role in ROLES for key in role.setting_keys()}
-    found = []
-    for name in sorted(evidence.accepted.keys() - known):
-        close = difflib.get_close_matches(name, known, n=1)
+    """Return errors for unknown or doubled keys in ``evidence_accepted``.
+
+    With a misspelt key, the operator would wrongly believe that its expiry date is watched.
+    """
+    valid_keys = {key for role in ROLES for key in role.setting_keys()}
+    errors = []
+    for name in sorted(evidence.accepted.keys() - valid_keys):
+        close = difflib.get_close_matches(name, valid_keys, n=1)
         meant = close and FORMER_KEYS.get(close[0], close[0])
         hint = f"did you mean {meant!r}?" if close else "`strongbox settings weaker` lists them"
-        found.append(f"evidence_accepted: there is no setting {name!r}: {hint}")
-    return found + [
+        errors.append(f"evidence_accepted: there is no setting {name!r}: {hint}")
+    return errors + [
         f"evidence_accepted: {both_given(new, old)}"
         for old, new in FORMER_KEYS.items()
         if {old, new} <= evidence.accepted.keys()
@@ -451,23 +477,27 @@ def _metrics(node: Node) -> list[str]:
         if name.endswith("port") and "advertised" not in name
     }
     if node.kafka:
-        ports |= {f"kafka_listeners: {name}": it.port for name, it in node.kafka.listeners.items()}
-    found = [
+        ports |= {
+            f"kafka_listeners: {name}": listener.port
+            for name, listener in node.kafka.listeners.items()
+        }
+    errors = [
         f"{node.name}: metrics_port is {port}, the same as {name}: choose another port"
         for name, taken in ports.items()
         if taken == port
     ]
     if node.kafka and "metric.reporters" in node.kafka.config:
-        found.append(
+        errors.append(
             f"{node.name}: kafka_config: metric.reporters is managed by strongbox when "
             "metrics_port is set: remove one of the two"
         )
-    return found
+    return errors
 
 
 def _metadata(cluster: Cluster) -> list[str]:
-    """Brokers need ZooKeeper or controllers, and have both only on their way from one to the
-    other."""
+    """Return errors if the brokers have neither ZooKeeper nor controllers, or these clash with a
+    takeover.
+    """
     if joins := cluster.joins:
         return [
             "kafka_joins: the brokers join a cluster that has its own ZooKeeper or controllers: "
@@ -490,7 +520,9 @@ def _metadata(cluster: Cluster) -> list[str]:
 
 
 def _key_exchange(cluster: Cluster) -> list[str]:
-    """The cluster's own traffic is hybrid-only just if all of it runs between its Kafka nodes."""
+    """Return errors for hybrid-only internal traffic in a cluster with ZooKeeper or in a
+    takeover.
+    """
     if not (cluster.zookeepers or cluster.joins):
         return []
     declared = {
@@ -512,7 +544,9 @@ def _key_exchange(cluster: Cluster) -> list[str]:
 
 
 def _same_numbers(cluster: Cluster) -> list[str]:
-    """Kafka tells its nodes by one number, whether they are brokers or controllers."""
+    """Return an error for each controller that has a broker's ID, as both share Kafka's
+    node IDs.
+    """
     brokers = cluster.broker_names
     return [
         f"controller_id: {name} has {node.controller.id}, which is the kafka_broker_id of "
@@ -523,7 +557,9 @@ def _same_numbers(cluster: Cluster) -> list[str]:
 
 
 def _workers(cluster: Cluster) -> list[str]:
-    """What Connect's workers need of the brokers."""
+    """Return errors if Connect workers have no brokers, or cannot authenticate to them
+    with mTLS.
+    """
     if not cluster.workers:
         return []
     if cluster.kafka is None:
@@ -563,7 +599,9 @@ def _connectors(cluster: Cluster) -> list[str]:
 
 
 def _custody(cluster: Cluster) -> list[str]:
-    """One custody for the whole cluster, what the volumes need of it, and their mount points."""
+    """Return errors for custody settings that differ or do not suit the volumes, and for bad mount
+    points.
+    """
     problems = []
     if len({node.custody for node in cluster.nodes.values()}) > 1:
         problems.append("custody_… settings differ between hosts: set them for all of them")

@@ -16,15 +16,15 @@ from strongbox.roles.common.settings import SettingsError
 from strongbox.roles.common.text import decode, few
 
 ELSEWHERE = "there is no config.py here: run this in the cluster folder"
-# As Ansible and others call the folders of settings, and the files in them.
+# Names that Ansible and other tools give to folders of settings, and to the files in them.
 _FOLDER = re.compile(r"(group|host)s?[_-]?(data|vars?)", re.IGNORECASE)
 _FILE = re.compile(r"[\w-]+(\.ya?ml|\.json|\.toml|\.ini|\.py(\.txt)?)?", re.IGNORECASE)
 
 
 def declared_cluster(inventory: Any, path: str) -> Cluster:
-    """The cluster that a loaded pyinfra inventory declares.
+    """Validate a loaded pyinfra inventory, and return the cluster that it declares.
 
-    :param path: of its file.
+    :param path: the inventory's file.
     :raises SettingsError: with one line for each problem.
     """
     from pyinfra.api.connectors import get_all_connectors
@@ -65,8 +65,8 @@ def dropped_properties(inventory: Any) -> list[str]:
         for key in (f"{it.settings.prefix}_config" for it in SERVICES if it.group in host.groups):
             given = [(name, it[key]) for name, it in places if isinstance(it.get(key), Mapping)]
             for loser, values in given[:-1]:
-                winner, kept = given[-1]
-                if dropped := sorted(map(str, values.keys() - kept.keys())):
+                winner, winning = given[-1]
+                if dropped := sorted(map(str, values.keys() - winning.keys())):
                     hosts.setdefault(
                         f"the {key} of {winner} replaces that of {loser}, so these properties are "
                         f"not set: {few(dropped)}. Repeat them in the {key} of {winner}",
@@ -76,13 +76,22 @@ def dropped_properties(inventory: Any) -> list[str]:
 
 
 def _ignored(places: Sequence[Path]) -> list[str]:
-    """Files with settings of ours that neither pyinfra reads nor a Python file that it does."""
+    """Return the files that hold strongbox settings, but that neither pyinfra nor a Python file
+    reads.
+    """
     keys = "|".join(key for role in ROLES for key in role.setting_keys())
-    has_some = re.compile(rf"""^[\s{{,"'-]*({keys})["']?\s*[:=]""", re.MULTILINE)
-    # Those that begin with a dot are CI's and others'.
-    ansibles = ("ansible.cfg", "[!.]*.yml", "[!.]*.yaml", "playbooks/*.yml", "playbooks/*.yaml")
-    found = (path for place in places for name in ansibles for path in place.glob(name))
-    has_ansible = any(path.name != "mkdocs.yml" for path in found)  # a clone has that one
+    setting_pattern = re.compile(rf"""^[\s{{,"'-]*({keys})["']?\s*[:=]""", re.MULTILINE)
+    # YAML files that begin with a dot belong to CI and other tools.
+    ansible_globs = (
+        "ansible.cfg",
+        "[!.]*.yml",
+        "[!.]*.yaml",
+        "playbooks/*.yml",
+        "playbooks/*.yaml",
+    )
+    yaml_files = (path for place in places for name in ansible_globs for path in place.glob(name))
+    # a clone of strongbox has this file
+    has_ansible = any(path.name != "mkdocs.yml" for path in yaml_files)
     folders = [
         item
         for place in places
@@ -101,7 +110,9 @@ def _ignored(places: Sequence[Path]) -> list[str]:
         os.path.relpath(path)
         for folder in folders
         for path in sorted(folder.rglob("*"))
-        if _FILE.fullmatch(path.name) and not is_read(path, folder) and has_some.search(_text(path))
+        if _FILE.fullmatch(path.name)
+        and not is_read(path, folder)
+        and setting_pattern.search(_text(path))
     ]
 
 
@@ -113,10 +124,12 @@ def _text(path: Path) -> str:
 
 
 def _check_groups(inventory: Any, places: Iterable[Path]) -> None:
-    """Settings of a group without hosts may be for other inventories, unless it is a misspelt one
-    of this.
+    """Raise SettingsError for group_data that is named after a host, or looks like a misspelt
+    group.
 
-    :param places: where others may be.
+    Other groups without hosts are accepted, as they may be meant for another inventory.
+
+    :param places: the folders in which other inventories may be.
     """
     others = [path for place in places for path in place.glob("*.py")]
     theirs = {path.stem for path in others}
@@ -139,18 +152,18 @@ def _check_groups(inventory: Any, places: Iterable[Path]) -> None:
 
 
 def read_cluster(path: str) -> Cluster:
-    """Reads an inventory file the way pyinfra does, from the project's folder.
+    """Read an inventory file the way pyinfra does, from the cluster folder, and return its cluster.
 
-    :raises SettingsError: when there is no such file, or its settings cannot be used.
+    :raises SettingsError: if the file does not exist, or its settings are invalid.
     """
     return read(path)[0]
 
 
 def read(path: str, config: Any = None) -> tuple[Cluster, Any]:
-    """The same, with pyinfra's inventory.
+    """Read an inventory file, and return both the validated cluster and pyinfra's inventory.
 
-    :param config: pyinfra's, which an inventory may change.
-    :raises SettingsError: when there is no such file, or its settings cannot be used.
+    :param config: pyinfra's configuration, which an inventory may change.
+    :raises SettingsError: if the file does not exist, or its settings are invalid.
     """
     if not Path(path).is_file():
         raise SettingsError(f"inventory {path} does not exist (run this in the cluster folder)")
@@ -177,5 +190,6 @@ def read(path: str, config: Any = None) -> tuple[Cluster, Any]:
             except SettingsError as error:
                 if Path("config.py").is_file():
                     raise
-                # group_data was not found either, so what stands there seems to be missing.
+                # Outside the cluster folder group_data is not found, so its settings seem to be
+                # missing.
                 raise SettingsError(f"{error}\n{ELSEWHERE}") from None

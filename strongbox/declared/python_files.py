@@ -1,4 +1,6 @@
-"""How pyinfra reads inventories and group_data: however they were saved, and with nothing lost."""
+"""Patches how pyinfra reads inventories and group_data: any Unicode encoding, and nothing silently
+dropped.
+"""
 
 from __future__ import annotations
 
@@ -21,7 +23,7 @@ from strongbox.roles.common.text import decode
 
 
 def install() -> None:
-    """Makes pyinfra read them so."""
+    """Replace the functions by which pyinfra reads inventories and group_data."""
     cli.open = reader.open = _open
     reader.exec_file = _settings
     reader._get_groups_from_filename = _groups
@@ -40,50 +42,48 @@ def _open(file: str, **_: str) -> io.StringIO:
 
 
 def _settings(file: str, return_locals: bool = False) -> dict[str, Any]:
-    """
-    What is set in there.
+    """Execute an inventory or group_data file, and return its variables.
 
-    :raises PyinfraError: also for settings with a colon, as in YAML, which Python takes for notes.
+    :raises PyinfraError: also for ``name: value`` as in YAML, which Python takes for an annotation.
     """
     try:
-        found: dict[str, Any] = cli.exec_file(file, return_locals)
+        variables: dict[str, Any] = cli.exec_file(file, return_locals)
     except SyntaxError as error:
         raise _mistake(file, error.lineno, error.msg) from None
     except UnexpectedExternalError as error:
         cause = error.exception
-        places = [
+        line_numbers = [
             at for frame, at in walk_tb(cause.__traceback__) if frame.f_code.co_filename == file
         ]
-        said = f"{type(cause).__name__}: {cause}"
+        message = f"{type(cause).__name__}: {cause}"
         if isinstance(cause, NameError):
-            said = f"{cause}: put strings in quotes, and write True or False for yes or no"
-        raise _mistake(file, places[-1] if places else 1, said) from None
-    for name in found.get("__annotations__", ()):
-        if name not in found and not name.startswith("_"):
+            message = f"{cause}: put strings in quotes, and write True or False for yes or no"
+        raise _mistake(file, line_numbers[-1] if line_numbers else 1, message) from None
+    for name in variables.get("__annotations__", ()):
+        if name not in variables and not name.startswith("_"):
             raise PyinfraError(
                 f"{file}: {name} has a colon, which assigns nothing in Python: write {name} = …"
             )
-    return found
+    return variables
 
 
 def _groups(file: str) -> dict[str, Any]:
-    """
-    Those of an inventory.
+    """Return the groups of an inventory file.
 
-    :raises PyinfraError: also where pyinfra would go on without a group, a host or a setting.
+    :raises PyinfraError: also where pyinfra would silently drop a group, a host or a setting.
     """
-    found, text = _settings(file, return_locals=True), _open(file).read()
-    for name in (key for role in ROLES for key in role.setting_keys() if key in found):
+    variables, text = _settings(file, return_locals=True), _open(file).read()
+    for name in (key for role in ROLES for key in role.setting_keys() if key in variables):
         if re.search(rf"^{name}\b", text, re.M) and len(re.findall(rf"\b{name}\b", text)) == 1:
             place = f"group_data/{Path(file).stem}.py"
             logger.warning(f"{file}: {name} has no effect here: move it to {place}")
-    groups = {name: _hosts(value) for name, value in found.items() if not name.startswith("_")}
+    groups = {name: _hosts(value) for name, value in variables.items() if not name.startswith("_")}
     everyone = dict(groups.get("all") or [])
-    # Those with an @ may stand for others, which pyinfra asks a program for.
+    # A name with an @ may expand to other hosts, which pyinfra gets from a connector.
     lists_all = bool(everyone) and not any("@" in host for host in everyone)
     for group in GROUPS:
         hosts = groups.get(group) or []
-        if groups.get(group) is None and found.get(group):
+        if groups.get(group) is None and variables.get(group):
             raise PyinfraError(f"{file}: {group} has to be a list: [(HOST, {{SETTINGS}}), …]")
         last = dict(hosts)
         for name, settings in hosts:
@@ -91,12 +91,14 @@ def _groups(file: str) -> dict[str, Any]:
                 raise PyinfraError(f"{file}: {group} has two hosts named {name}: rename one")
             if lists_all and name not in everyone:
                 logger.warning(f"{file}: {name} is ignored, as it is missing from the list `all`")
-    return {name: found[name] for name, hosts in groups.items() if hosts is not None}
+    return {name: variables[name] for name, hosts in groups.items() if hosts is not None}
 
 
 def _hosts(group: Any) -> list[tuple[str, Any]] | None:
-    """Each with its settings; None of what is neither a list nor a pair of hosts and the settings
-    that they share."""
+    """Return a group's hosts, each with its settings; None if the value is not a group.
+
+    A group is a list of hosts, or a pair of hosts and the settings that they share.
+    """
     match group:
         case tuple((str() | dict(), _)):
             pass

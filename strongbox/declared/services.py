@@ -1,4 +1,4 @@
-"""The services there are: for each a group of the inventory, and the settings of its hosts."""
+"""Lists the services that a host can run, each with its inventory group and settings class."""
 
 from __future__ import annotations
 
@@ -24,9 +24,11 @@ CONNECT = "connect"
 
 @dataclass(frozen=True)
 class DeclaredService:
-    """
-    :param problems: how its hosts do not fit together, one line each, from their settings and
-        addresses.
+    """A service that hosts can run: its inventory group, settings class and validation across
+    hosts.
+
+    :param problems: given its hosts' settings and addresses, returns a line for each conflict among
+        them.
     """
 
     group: str

@@ -1,7 +1,8 @@
-"""Keeps wildcard ACLs away from what Connect's workers store in Kafka.
+"""Adds DENY ACLs so that wildcard ACLs do not reach the internal topics and group of Connect
+workers.
 
-Whoever writes to the workers' configuration topic declares connectors, and whoever joins their
-group or uses their transactional ID can stop them all.
+Anyone who writes to the workers' configuration topic can declare connectors, and anyone who joins
+their group or uses their transactional ID can stop them all.
 """
 
 from __future__ import annotations
@@ -28,12 +29,12 @@ def with_denials(
     :param group: the workers' group.
     :param sources: the source connectors, each of which owns one offsets topic.
     """
-    found = dict(rights)
-    for name, item in rights.items():
+    result = dict(rights)
+    for name, application in rights.items():
         if name == PRINCIPAL or name in super_users:
             continue
         try:
-            acls = [acl for acl in item.rights(name) if _matters(acl, group)]
+            acls = [acl for acl in application.rights(name) if _matters(acl, group)]
         except ValueError:  # reported with the connector that has it
             continue
         denied = [
@@ -42,18 +43,22 @@ def with_denials(
             if any(_overlap(acl, thing(kind.upper().replace("-", "_"), resource)) for acl in acls)
         ]
         if denied:
-            found[name] = item.model_copy(update={"may_not": (*item.may_not, *denied)})
-    return found
+            result[name] = application.model_copy(
+                update={"may_not": (*application.may_not, *denied)}
+            )
+    return result
 
 
 def _matters(acl: Acl, group: str) -> bool:
-    """Describing is harmless, and whoever names one of the topics for reading means it."""
+    """Return whether an ACL allows more than describing, or than reading a workers' topic that it
+    names.
+    """
     reads_named = acl.kind == "TOPIC" and acl.operation == "READ" and acl.name.startswith(group)
     return acl.allows and acl.operation not in _HARMLESS and not reads_named
 
 
 def _resources(group: str, name: str, sources: Collection[str]) -> list[tuple[str, str]]:
-    """Return what the principal must not use."""
+    """Return the type and name of each resource of the workers that the principal must not use."""
     # A DENY ACL for the prefix would cover a source connector's own topic.
     others = [offsets(group, it) for it in sources if it != name]
     of_sources = others if name in sources else [offsets(group, "*")]

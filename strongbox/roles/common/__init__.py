@@ -1,0 +1,1 @@
+"""Base setup that every host gets, whichever service it runs."""

@@ -29,7 +29,9 @@ def names_of(attribute: str, field: FieldInfo) -> list[str]:
 
 
 def both_given(current: str, former: str) -> str:
-    """Return the error for two names of the same thing. Neither may silently override the other."""
+    """Return the error message for a setting given by both its names. Neither may override the
+    other.
+    """
     return f"{current} and its former name {former} are both given: keep only one of them"
 
 
@@ -51,7 +53,7 @@ class RenamedValue:
     keep_former: bool = False
 
     def shown(self, value: Any) -> Any:
-        """Return the current name for a value of the attribute."""
+        """Return the current name of a stored value."""
         return self.to if value == self.former else value
 
     def _held(self, value: Any) -> Any:

@@ -1,6 +1,6 @@
-"""Software archives: where they come from and how their SHA-512 is established.
+"""Describes software archives: their source, their SHA-512, and where hosts unpack them.
 
-Pure: no pyinfra, no host.
+Uses neither pyinfra nor a host.
 """
 
 from __future__ import annotations
@@ -20,9 +20,9 @@ from strongbox.roles.common.text import decode
 
 SOFTWARE = "/opt/strongbox"
 DIST_DIR = f"{SOFTWARE}/dist"
-#: Shell that prints what is in the present folder, as `record` has it. The times come first: a
-#: file that changes meanwhile must not have its new one beside its old digest. A link may have
-#: none, so links come one by one.
+#: Shell that lists the current folder in the format of `checksum_list_path`. The ctimes are read
+#: first, so that a file that changes meanwhile cannot get its new ctime beside its old digest. A
+#: link may have no digest, so links are handled one by one.
 LISTING = (
     "{ changed=$(find . -type f -printf '%C@\\n') && find . -type f -exec sha256sum {} + | "
     "{ echo \"$changed\" | paste -d ' ' - /dev/fd/3; } 3<&0 && "
@@ -32,13 +32,14 @@ LISTING = (
 _HEX = re.compile(r"[0-9a-f]{128}")
 _DIGEST = re.compile(rf"\b{_HEX.pattern}\b")
 
-#: Before 3.8.5 its client port keeps an old certificate until a restart, and before 3.8.6 whoever
-#: controls reverse DNS can join the ensemble. Its POM asks for newer netty, commons-io and slf4j
-#: than Kafka 3.9 has, but it calls nothing that those lack.
+#: The bundled ZooKeeper. Before 3.8.5 the client port keeps an old certificate until a restart, and
+#: before 3.8.6 anyone who controls reverse DNS can join the ensemble. Its POM asks for newer netty,
+#: commons-io and slf4j than Kafka 3.9 has, but it calls nothing that those lack.
 ZOOKEEPER = "zookeeper-3.8.6"
 _JARS = Path(__file__).parent / "jars"
 _OLD_ZOOKEEPER = re.compile(r"[^/]+/libs/zookeeper-3\.8\.[0-5]\.jar")
-# Apache's Kafka 3.9.0, 3.9.1 and 3.9.2, by the first digits of their SHA-512: all have 3.8.4.
+# Apache's Kafka 3.9.0, 3.9.1 and 3.9.2, by the first digits of their SHA-512. All contain ZooKeeper
+# 3.8.4.
 _APACHE = {"5324c1f44d4c84ea", "1ea204ba73411737", "01186a5086b5ae75"}
 
 
@@ -51,38 +52,38 @@ def is_url(source: str) -> bool:
 
 
 def check_source(source: str) -> str:
-    """A validator of a setting that names an archive; no message shows a URL, as it may hold a
-    password.
+    """Validate a setting that names an archive: a local path, or an https URL without credentials.
 
-    The digest would find what is altered on the way over http, but only after root's curl has
-    talked to whoever answered; and there is always the path on the operator's machine.
+    No message shows the URL, as it may hold a password. Plain http is refused: the digest would
+    detect tampering, but only after curl, as root, has talked to an unauthenticated server. A path
+    on the operator's machine is always an alternative.
 
-    :raises ValueError: with the remedy.
+    :raises ValueError: with the fix.
     """
     if not source or re.search(r"\s", source) or not source.isprintable():
         raise ValueError("must be a path or URL without whitespace")
     if not is_url(source):
         return source
-    fetch = "download the archive to this machine and give its path"
+    remedy = "download the archive to this machine and give its path"
     try:
         url = urlsplit(source)
         host = url.hostname if url.port is None or url.port else None
     except ValueError:
         host = None
     if not source.startswith("https://") or not host:
-        raise ValueError(f"must be a URL that starts with https://HOST/, or a path: {fetch}")
-    seen = f"which every user of the hosts could read in the arguments of curl: {fetch}"
+        raise ValueError(f"must be a URL that starts with https://HOST/, or a path: {remedy}")
+    exposure = f"which every user of the hosts could read in the arguments of curl: {remedy}"
     if "@" in url.netloc:
-        raise ValueError(f"has a user or password in the URL, {seen}")
+        raise ValueError(f"has a user or password in the URL, {exposure}")
     if "?" in source or "#" in source:
-        raise ValueError(f"has a query or fragment in the URL; it may hold a token, {seen}")
+        raise ValueError(f"has a query or fragment in the URL; it may hold a token, {exposure}")
     return source
 
 
 def check_digest(text: str) -> str:
-    """A validator of the setting beside it, which `resolve` reads.
+    """Validate the form of an ``archive_sha512`` setting, which `resolve` later interprets.
 
-    :raises ValueError: with the remedy.
+    :raises ValueError: with the fix.
     """
     if not text or re.search(r"\s", text):
         raise ValueError("must be 128 hex digits or a path without whitespace")
@@ -91,11 +92,12 @@ def check_digest(text: str) -> str:
 
 @dataclass(frozen=True)
 class Archive:
-    """A gzipped tar file with one top folder.
+    """A software archive to install: a gzipped tar file with one top folder.
 
-    :param holds: what has to be in that.
-    :param outdated: whether `ZOOKEEPER` takes the place of the one in it.
-    :param names: of what is in it, unless only the hosts can read it or nobody needs to.
+    :param holds: an entry that the top folder must contain.
+    :param outdated: its ZooKeeper jars are replaced by the bundled `ZOOKEEPER`.
+    :param names: the archive's members; empty if only the hosts can read it, or they are not
+        needed.
     """
 
     source: str
@@ -110,17 +112,17 @@ class Archive:
 
     @property
     def base(self) -> str:
-        """Folder in which it is unpacked."""
+        """The folder under which archives are unpacked on a host."""
         return DIST_DIR
 
     @property
     def directory(self) -> str:
-        """Where it lies on a host. The name tells all that is in it, so that no folder changes."""
+        """The installation folder on a host. It is named after its content, so it never changes."""
         return f"{self.base}/{self.sha512[:16]}{f'-{ZOOKEEPER}' if self.outdated else ''}"
 
     @property
     def held(self) -> str:
-        """There once the archive is installed."""
+        """A path that exists once the archive is installed."""
         return f"{self.directory}/{self.holds}"
 
     @property
@@ -129,7 +131,9 @@ class Archive:
 
     @property
     def old_jar(self) -> str:
-        """There when the hosts fetched an archive with ZooKeeper 3.8.4 that nothing is known of."""
+        """The path of ZooKeeper 3.8.4's jar, which remains if hosts downloaded an unknown archive
+        with it.
+        """
         return f"{self.libs}/zookeeper-3.8.4.jar"
 
     @property
@@ -142,7 +146,9 @@ class Archive:
 
     @property
     def renew_command(self) -> str:
-        """Shell command that puts `jars`, from its stdin, in place of the old ones in ``libs``."""
+        """Shell command that replaces the ZooKeeper jars in ``libs`` by `Archive.jars`, read from
+        stdin.
+        """
         if not self.outdated:
             return ":"
         return (
@@ -152,7 +158,9 @@ class Archive:
 
     @cached_property
     def jars(self) -> str:
-        """Those of `ZOOKEEPER`, packed and in base64; empty where they are not needed."""
+        """The bundled ZooKeeper jars as a base64 tar file, or an empty string if they are not
+        needed.
+        """
         packed = io.BytesIO()
         if self.outdated:
             with tarfile.open(fileobj=packed, mode="w:gz") as tar:
@@ -162,20 +170,22 @@ class Archive:
 
 
 def record(folder: str) -> str:
-    """Where it is written down what was installed into a folder of `SOFTWARE`.
+    """Return the path of the file that lists what was installed into a folder of `SOFTWARE`.
 
-    Not in there: whoever can write to the software must not be able to write to this. Each line is
-    a file's time of change, which nobody can choose, and what sha256sum says of it.
+    It is outside that folder, so that write access to the software does not extend to the list.
+    Each line has a file's ctime, which cannot be forged, and its ``sha256sum`` output.
     """
     return f"/etc/strongbox/{folder.removeprefix(f'{SOFTWARE}/').replace('/', '-')}.sha256"
 
 
 def parse_sha512(text: str, where: str, name: str = "") -> str:
-    """The digest in *text*: bare hex, lines of ``sha512sum`` and its kind, or the format of
-    ``gpg --print-md`` that Apache publishes (``name: D78ABB05 42736865 …`` over several lines).
+    """Extract the SHA-512 from the text of a checksum file.
 
-    :param name: the archive's, which chooses among several lines.
-    :raises ArchiveError: when there is not exactly one SHA-512 for it.
+    It may be bare hex, lines of ``sha512sum`` and similar tools, or the format of ``gpg
+    --print-md`` that Apache publishes (``name: D78ABB05 42736865 …`` over several lines).
+
+    :param name: the archive's file name, which selects among several lines.
+    :raises ArchiveError: if there is no SHA-512 for the archive.
     """
     lines = [line for line in text.lower().splitlines() if _DIGEST.search(line)]
     if len(lines) > 1:
@@ -185,8 +195,8 @@ def parse_sha512(text: str, where: str, name: str = "") -> str:
                 f"{where}: it has checksums of several files, but not of {name}: use this "
                 "archive's checksum file"
             )
-    found = _DIGEST.search(lines[0]) if lines else None
-    digest = found[0] if found else re.sub(r"\s", "", text.partition(":")[2]).lower()
+    match = _DIGEST.search(lines[0]) if lines else None
+    digest = match[0] if match else re.sub(r"\s", "", text.partition(":")[2]).lower()
     if not _HEX.fullmatch(digest):
         raise ArchiveError(
             f"{where}: no SHA-512 in it (128 hex digits, sha512sum's or Apache's .sha512 format): "
@@ -196,9 +206,11 @@ def parse_sha512(text: str, where: str, name: str = "") -> str:
 
 
 def resolve(source: str, sha512: str | None, holds: str = "libs") -> Archive:
-    """The archive with its digest: given, in the file named, or beside a local archive.
+    """Return the `Archive` for a source, with its SHA-512.
 
-    :raises ArchiveError: with the remedy, when archive or digest cannot be found.
+    The digest is given directly, read from the named file, or read from beside a local archive.
+
+    :raises ArchiveError: with the fix, if the archive or its digest cannot be found.
     """
     digest = _digest(source, sha512)
     if holds != "libs":
@@ -214,7 +226,7 @@ def _names(source: str) -> frozenset[str]:
         with tarfile.open(source) as archive:
             return frozenset(archive.getnames())
     except (OSError, EOFError, tarfile.TarError, zlib.error):
-        # A URL, or no archive, which `check_local` or tar say when it is installed.
+        # A URL, or not a tar file: `check_local` or tar reports that at installation.
         return frozenset()
 
 
@@ -253,7 +265,7 @@ def _digest(source: str, sha512: str | None) -> str:
 
 
 def check_local(archive: Archive) -> None:
-    """Refuses a local archive whose bytes are not the ones expected.
+    """Check that a local archive has the expected SHA-512.
 
     :raises ArchiveError: naming both digests.
     """

@@ -1,15 +1,19 @@
-"""Asks the controllers of a cluster about it.
+"""Queries and changes the KRaft controller quorum.
 
-Runs on hosts, as root: ``python3 -I -c THIS QUESTION STEP``, see `roles.common.programs`. The
-question is JSON, see `roles.common.kafka_node.Quorum`.
+Runs on hosts, as root: ``python3 -I -c THIS QUESTION STEP``, see `roles.common.programs`. QUESTION
+is JSON, see `roles.common.kafka_node.Quorum`. STEP is one of:
 
-``look`` prints one line of JSON: whether this host's controller ``answers`` and takes part, if it
-has one, and in ``quorum`` what the active one knows of all nodes that follow it, and of declared
-brokers that run and do not, null when none can be asked. ``id`` prints the cluster's id. ``in``
-succeeds once this node has all metadata, and a vote if it is a controller; one that cannot take it
-is given it. ``open`` lets others vote where they never could, and a list of numbers takes the votes
-of these controllers; behind ``upgraded`` it names those that must be such as can be forgotten, and
-behind ``forget`` those that have left. A number becomes the `MIN_ISR` of all brokers.
+- ``look``: print one line of JSON. ``answers`` says whether this host's controller, if it has one,
+  responds and takes part. ``quorum`` is the active controller's view of the nodes that follow it,
+  and of declared brokers that run but lag; null if it cannot be reached.
+- ``id``: print the cluster ID.
+- ``in``: succeed once this node has caught up and, if it is a controller, is a voter. A controller
+  that cannot join by itself is added.
+- ``open``: upgrade a static quorum to a dynamic one.
+- ``[ID, …]``: remove these controllers from the voters.
+- ``upgraded [ID, …]``: fail if one of these controllers is too old to be unregistered.
+- ``forget [ID, …]``: unregister these controllers, which have left.
+- a number: set it as the cluster-wide `MIN_ISR`.
 """
 
 from __future__ import annotations
@@ -49,22 +53,25 @@ from strongbox.roles.common.frames import (
 
 _PAUSE_S, _REACH_S = 0.5, 5.0
 _PATIENCE_S, _UPGRADE = 90.0, 1
-_VOTE_MS = 20_000  # to have its vote known to the others
-_FORGOTTEN = 136  # an error
+_VOTE_MS = 20_000  # for a voter change to be committed
+_FORGOTTEN = 136  # the error code for a controller that is not registered
 
 
 def informed(ask: Ask) -> SeenQuorum:
-    known = active(ask)
-    kept = configs(ask(describe_configs(BROKER, "", setting=MIN_ISR)))
-    of = versions(ask)
-    there = [*known.voters, *filter(known.in_step, known.observers)]
-    counted = {item["id"] for item in DESCRIBE_CLUSTER(ask, False, CONTROLLERS)["brokers"]}
+    """Return the quorum's state with the cluster-wide `MIN_ISR`, metadata versions and departed
+    controllers.
+    """
+    quorum_state = active(ask)
+    settings = configs(ask(describe_configs(BROKER, "", setting=MIN_ISR)))
+    features = versions(ask)
+    present = [*quorum_state.voters, *filter(quorum_state.in_step, quorum_state.observers)]
+    registered = {item["id"] for item in DESCRIBE_CLUSTER(ask, False, CONTROLLERS)["brokers"]}
     return replace(
-        known,
-        min_isr=next((int(item.value or 0) for item in kept), None),
-        level=of.now.get(METADATA, 0),
-        newest=of.newest.get(METADATA, 0),
-        gone=sorted(counted - {item.id for item in there}),
+        quorum_state,
+        min_isr=next((int(item.value or 0) for item in settings), None),
+        level=features.now.get(METADATA, 0),
+        newest=features.newest.get(METADATA, 0),
+        gone=sorted(registered - {item.id for item in present}),
     )
 
 
@@ -76,16 +83,18 @@ def settle(value: str, ask: Ask) -> None:
 
 
 def identify(ask: Ask) -> tuple[str, str]:
-    """The cluster's id, and the active controller as ``host:port``, empty when none is known."""
-    found = DESCRIBE_CLUSTER(ask, False, CONTROLLERS)
-    servers = {item["id"]: f"{item['host']}:{item['port']}" for item in found["brokers"]}
-    return found["cluster"], servers.get(found["controller"], "")
+    """Return the cluster ID, and the active controller as ``host:port`` or an empty string."""
+    response = DESCRIBE_CLUSTER(ask, False, CONTROLLERS)
+    servers = {item["id"]: f"{item['host']}:{item['port']}" for item in response["brokers"]}
+    return response["cluster"], servers.get(response["controller"], "")
 
 
 def active_answer(question: dict[str, Any], of: Callable[[Ask], Answer]) -> Answer:
-    """What the active controller says, also when it is none of the declared ones: these know it.
+    """Run the query *of* against the active controller and return its result.
 
-    :raises OSError: when there is none, or it cannot tell.
+    If no declared controller is the active one, they are asked for its address.
+
+    :raises OSError: if there is no active controller, or the query fails.
     """
     try:
         return first_answer(question, of)
@@ -98,7 +107,7 @@ def active_answer(question: dict[str, Any], of: Callable[[Ask], Answer]) -> Answ
 
 
 def runs(server: str) -> bool:
-    """Whether somebody listens there; nobody does where no address is declared."""
+    """Return whether ``host:port`` accepts a TCP connection; False for an empty address."""
     name, _, port = server.rpartition(":")
     try:
         socket.create_connection((name, int(port)), _REACH_S).close()
@@ -108,42 +117,47 @@ def runs(server: str) -> bool:
 
 
 def look(question: dict[str, Any]) -> dict[str, Any]:
-    found: dict[str, Any] = {"answers": False, "quorum": None}
+    """Return whether this host's controller responds, and the state of the quorum."""
+    report: dict[str, Any] = {"answers": False, "quorum": None}
     with suppress(OSError):
         own = {"servers": [question["own"]] if question["own"] else []}
-        found["answers"] = bool(first_answer(question | own, identify)[0])
+        report["answers"] = bool(first_answer(question | own, identify)[0])
     with suppress(OSError):
-        # Before Kafka 4 each broker has its own.
-        known = active_answer(question, informed if question["votes"] else active)
-        if not question["votes"] and known.follows(question["node"], False):
-            found["answers"] = False  # it has to be given its vote
-        # Controllers tell of a broker for minutes after its end, also when it was removed for good.
+        # Before Kafka 4, min.insync.replicas is set on each broker and not for the cluster.
+        quorum_state = active_answer(question, informed if question["votes"] else active)
+        if not question["votes"] and quorum_state.follows(question["node"], False):
+            report["answers"] = False  # it must still be added as a voter
+        # Controllers list a broker for minutes after it has stopped, even if it was removed for
+        # good.
         brokers = question["brokers"]
-        there = [
-            item
-            for item in known.observers
-            if known.in_step(item) or runs(brokers.get(str(item.id), ""))
+        live_observers = [
+            observer
+            for observer in quorum_state.observers
+            if quorum_state.in_step(observer) or runs(brokers.get(str(observer.id), ""))
         ]
-        found["quorum"] = asdict(replace(known, observers=there))
-    return found
+        report["quorum"] = asdict(replace(quorum_state, observers=live_observers))
+    return report
 
 
 def vote(question: dict[str, Any], known: SeenQuorum, ask: Ask) -> None:
-    """Has the active controller give this one the vote of its number, as Kafka 4.2 and later do by
-    themselves. One at a time is let in, so whoever comes second asks again."""
+    """Add this host's controller as a voter, replacing an earlier voter with its node ID.
+
+    Kafka 4.2 and later do this by themselves. Kafka admits one voter at a time, so a controller
+    that comes second must try again.
+    """
     node, name = question["node"], question["own"].rpartition(":")[0]
-    for here in known.observers:
-        if here.id != node or not known.in_step(here):
+    for observer in known.observers:
+        if observer.id != node or not known.in_step(observer):
             continue
         for former in known.voters:
             if former.id == node:
                 REMOVE_VOTER(ask, None, node, former.directory)
         listeners = [(listener, name, number) for listener, number in question["listeners"]]
-        ADD_VOTER(ask, None, _VOTE_MS, node, here.directory, listeners)
+        ADD_VOTER(ask, None, _VOTE_MS, node, observer.directory, listeners)
 
 
 def open_(ask: Ask, only_tries: bool = False) -> None:
-    """Until then voters have no folder that tells one from another of its number."""
+    """Upgrade ``kraft.version`` to 1, unless the voters already have directory IDs."""
     if any(item.directory.strip("0") for item in active(ask).voters):
         return
     try:
@@ -153,7 +167,7 @@ def open_(ask: Ask, only_tries: bool = False) -> None:
             late := re.search(r"(Broker|Controller) (\d+) does not support this f", str(error))
         ):
             raise
-        # What a server can, controllers before 3.9 leave out when they note it.
+        # Controllers before 3.9 omit this feature when they register a node.
         raise FrameError(
             f"{late[1].lower()} {late[2]} is still registered as an older Kafka release, because "
             "it was upgraded before the last controller: restart Kafka once more on it, and on "
@@ -162,23 +176,28 @@ def open_(ask: Ask, only_tries: bool = False) -> None:
 
 
 def upgraded(controllers: Collection[int], question: dict[str, Any], ask: Ask) -> list[int]:
-    """Which of them are not. One that is down does not tell."""
-    late = []
-    for item in DESCRIBE_CLUSTER(ask, False, CONTROLLERS)["brokers"]:
-        if item["id"] in controllers:
+    """Return those of the controllers that are too old to be unregistered. One that is down is
+    skipped.
+    """
+    too_old = []
+    for controller in DESCRIBE_CLUSTER(ask, False, CONTROLLERS)["brokers"]:
+        if controller["id"] in controllers:
             with suppress(OSError):
-                it = question | {"servers": [f"{item['host']}:{item['port']}"]}
-                if first_answer(it, versions).newest.get(METADATA, 0) < FORGETS:
-                    late.append(item["id"])
-    return late
+                target = question | {"servers": [f"{controller['host']}:{controller['port']}"]}
+                if first_answer(target, versions).newest.get(METADATA, 0) < FORGETS:
+                    too_old.append(controller["id"])
+    return too_old
 
 
 def take(votes: Collection[int], ask: Ask) -> None:
-    """One at a time; the active one loses its own last."""
-    known = active(ask)
-    left = [item for item in known.voters if item.id in votes]
-    if left:
-        first = min(left, key=lambda item: item.id == known.leader)
+    """Remove one of these controllers from the voters, the active one last.
+
+    :raises FrameError: after each removal, so that the caller retries until none is left.
+    """
+    quorum_state = active(ask)
+    remaining = [item for item in quorum_state.voters if item.id in votes]
+    if remaining:
+        first = min(remaining, key=lambda item: item.id == quorum_state.leader)
         REMOVE_VOTER(ask, None, first.id, first.directory)
         raise FrameError(
             f"controller {first.id} becomes a voter again after its removal: set "
@@ -187,7 +206,9 @@ def take(votes: Collection[int], ask: Ask) -> None:
 
 
 def forget(controllers: Collection[int], ask: Ask) -> None:
-    """They count as nodes of the release that they had, and a later one could not be used."""
+    """Unregister controllers that have left, as their old release would block a metadata
+    upgrade.
+    """
     active(ask)
     for id_ in controllers:
         try:
@@ -198,13 +219,13 @@ def forget(controllers: Collection[int], ask: Ask) -> None:
 
 
 def patiently(act: Callable[[], None]) -> None:
-    """The program that runs this ends when that lasts too long."""
-    ends = time.monotonic() + _PATIENCE_S
+    """Call *act* until it raises no OSError; exit with an error after 90 seconds."""
+    deadline = time.monotonic() + _PATIENCE_S
     while True:
         try:
             return act()
         except OSError as error:
-            if time.monotonic() > ends:
+            if time.monotonic() > deadline:
                 sys.exit(
                     f"the controllers did not apply the change: {error}. If the cause is not "
                     "named here, see the active controller's server.log. Correct it, then run again"
@@ -213,18 +234,21 @@ def patiently(act: Callable[[], None]) -> None:
 
 
 def wait(question: dict[str, Any]) -> bool:
-    """Whether the wait is over; when it is not, a moment has passed."""
+    """Return whether this node has caught up with the quorum; if not, pause briefly first.
 
-    def follows(ask: Ask) -> bool:
-        known = active(ask)
-        if known.follows(question["node"], bool(question["own"])):
+    A controller that cannot become a voter by itself is added.
+    """
+
+    def is_caught_up(ask: Ask) -> bool:
+        quorum_state = active(ask)
+        if quorum_state.follows(question["node"], bool(question["own"])):
             return True
         if question["own"] and not question["votes"]:
-            vote(question, known, ask)
+            vote(question, quorum_state, ask)
         return False
 
     with suppress(OSError):
-        if active_answer(question, follows):
+        if active_answer(question, is_caught_up):
             return True
     time.sleep(_PAUSE_S)
     return False
@@ -245,9 +269,9 @@ def main(question: dict[str, Any], step: str) -> None:
         patiently(lambda: active_answer(question, open_))
     elif step.startswith("upgraded "):
         old = json.loads(step.partition(" ")[2])
-        if late := first_answer(question, partial(upgraded, old, question)):
+        if too_old := first_answer(question, partial(upgraded, old, question)):
             sys.exit(
-                f"controllers {', '.join(map(str, late))} run a Kafka release before 4.4, and "
+                f"controllers {', '.join(map(str, too_old))} run a Kafka release before 4.4, and "
                 "could never be unregistered: upgrade them first. Nothing was changed"
             )
     elif step.startswith("forget "):

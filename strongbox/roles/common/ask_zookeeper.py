@@ -1,14 +1,14 @@
-"""Asks ZooKeeper how far a cluster's migration to controllers is.
+"""Reads the state of a cluster's migration to KRaft from ZooKeeper, and removes it for a rollback.
 
-Runs on hosts, as root: ``python3 -I -c THIS QUESTION STEP``, see `roles.common.programs`. The
-question is JSON, see `roles.common.kafka_node.Ensemble`.
+Runs on hosts, as root: ``python3 -I -c THIS QUESTION STEP``, see `roles.common.programs`. QUESTION
+is JSON, see `roles.common.kafka_node.Ensemble`. STEP is one of:
 
-``look`` prints one line of JSON: whether controllers have ``left`` anything there, whether they
-have ``copied`` the metadata, whether one of them ``decides`` for the brokers, in which ``epoch`` of
-theirs the latest metadata was written there, the numbers of ``brokers`` that are connected, and for
-which of them ``passwords`` were set at run time. ``id`` prints the cluster's id, for a quorum that
-begins: it fails when the metadata was copied already.
-``leave`` takes out what controllers have left, so that a broker decides again.
+- ``look``: print one line of JSON. It says whether KRaft controllers have ``left`` any state in
+  ZooKeeper, whether they have ``copied`` the metadata, whether one of them ``decides`` (is the
+  brokers' controller), the KRaft ``epoch`` of the latest metadata written there, the IDs of the
+  connected ``brokers``, and which brokers have dynamically set ``passwords``.
+- ``id``: print the cluster ID for a new quorum; fail if the metadata was already migrated.
+- ``leave``: delete the KRaft controllers' state, so that a broker becomes the controller again.
 """
 
 from __future__ import annotations
@@ -30,12 +30,12 @@ from strongbox.roles.common.zookeeper_frames import (
 )
 
 _CONTROLLER, _MIGRATION, _SETTINGS = "controller", "migration", "config/brokers"
-# Kafka keeps passwords among settings in this form.
+# Marks a password in a broker's dynamic configuration.
 _PASSWORD = "encryptedPassword"  # noqa: S105
 
 
 class Nodes:
-    """Of one cluster, in a session."""
+    """The znodes of one Kafka cluster, accessed through an open ZooKeeper session."""
 
     def __init__(self, ask: Ask, chroot: str) -> None:
         self._ask, self._chroot = ask, chroot
@@ -75,6 +75,7 @@ def look(nodes: Nodes) -> str:
 
 
 def identify(nodes: Nodes) -> str:
+    """Return the cluster ID for new controllers; exit if the metadata was already migrated."""
     if nodes.copied:
         sys.exit(
             "ZooKeeper's metadata was already migrated to KRaft controllers, and new controllers "
@@ -86,7 +87,7 @@ def identify(nodes: Nodes) -> str:
 
 
 def leave(nodes: Nodes) -> str:
-    # In this order: a controller that came back would find nothing that it may go on with.
+    # In this order, so that a controller that comes back finds no migration to continue.
     nodes.delete(_MIGRATION)
     if nodes.decides:
         nodes.delete(_CONTROLLER)
@@ -94,14 +95,16 @@ def leave(nodes: Nodes) -> str:
 
 
 def main(question: dict[str, Any], step: str) -> None:
-    def within(ask: Ask) -> str:
+    def run_in_session(ask: Ask) -> str:
         ask(ZOOKEEPER_SESSION)
-        said = {"look": look, "id": identify, "leave": leave}[step](Nodes(ask, question["chroot"]))
+        output = {"look": look, "id": identify, "leave": leave}[step](
+            Nodes(ask, question["chroot"])
+        )
         ask(END_OF_SESSION)
-        return said
+        return output
 
     try:
-        print(first_answer(question, within))
+        print(first_answer(question, run_in_session))
     except OSError as error:
         sys.exit(str(error))
 

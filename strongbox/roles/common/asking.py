@@ -1,7 +1,7 @@
-"""Questions that a host answers with Python: typed functions that run there.
+"""Sends probes to hosts: typed Python functions that run there and report state.
 
-Such a function lies in ``host/`` of its role, uses Python 3.9's standard library, and changes
-nothing. `question` makes it something that a run can ask; a verification asks the same.
+A probe's function is in its role's ``host/``, uses Python 3.9's standard library, and changes
+nothing. `question` turns it into a query that deploys and checks can both run.
 """
 
 from __future__ import annotations
@@ -28,8 +28,8 @@ from strongbox.roles.common.facts import END, complete, shell_words
 T = TypeVar("T")
 _PROGRAM = Path(__file__).parent / "host/answers.py"
 _NEW = "new"
-# Debian may have no python3, or only python3-minimal, which has no json. A host that has nothing of
-# ours either is new; from any other somebody has removed it.
+# Debian may have no python3, or only python3-minimal, which lacks json. A host without strongbox's
+# software is new; on any other, Python was removed.
 _WITHOUT = f"""\
 || {{ cat >/dev/null; if python3 -c 'import json' 2>/dev/null; then false
 elif [ ! -e {SOFTWARE} ]; then echo {_NEW}; else echo "$(uname -n): python3 is missing, so the \
@@ -46,13 +46,15 @@ def _answer(function: Callable[..., T]) -> TypeAdapter[T]:
 
 
 class Untold(OperationError):
-    """Why a host could not tell."""
+    """A probe failed on its host; the message is the reason."""
 
 
 @dataclass(frozen=True)
 class Asked(Generic[T]):
-    """
-    :param blank: what a new host would say, which has no Python yet. Only a plan goes by it.
+    """A function to call on a host, with its arguments.
+
+    :param blank: the result assumed for a new host, which has no Python yet. Used only for
+        planning.
     """
 
     function: Callable[..., T]
@@ -63,13 +65,16 @@ class Asked(Generic[T]):
         return f"{self.function.__module__}.{self.function.__name__}"
 
     def read(self, line: str) -> T | Untold:
+        """Parse the probe's line of output into its typed result. An error is returned,
+        not raised.
+        """
         if line == _NEW:
             return Untold(_NO_PYTHON) if state.is_executing else self.blank
         try:
-            said = _SAID.validate_json(line)
-            if "problem" in said:
-                return Untold(said["problem"])
-            answer: T = _answer(self.function).validate_python(said.get("answer", ...))
+            reply = _SAID.validate_json(line)
+            if "problem" in reply:
+                return Untold(reply["problem"])
+            answer: T = _answer(self.function).validate_python(reply.get("answer", ...))
         except ValidationError as error:
             problem = error.errors()[0]
             where = ".".join(map(str, problem["loc"])) or line[:100]
@@ -79,9 +84,10 @@ class Asked(Generic[T]):
 
 @dataclass(frozen=True)
 class Sent:
-    """What goes to the command's standard input: of many hosts it is too long for an argument.
+    """The code and arguments of probes, as the stdin of the command that runs them.
 
-    pyinfra shows its arguments with ``-v``, so this has a short name.
+    On a large cluster this is too long for an argument. pyinfra prints arguments with ``-v``, so
+    the repr is short.
     """
 
     asked: Sequence[Asked[Any]] = field(repr=False)
@@ -96,21 +102,23 @@ class Sent:
 
 
 def command(asked: Sequence[Asked[Any]]) -> StringCommand:
-    """Prints a line for each; a single one on a new host, whatever was asked."""
+    """Return the command that runs the probes and prints a line for each; a new host prints one in
+    all.
+    """
     names = shell_words([str(item) for item in asked])
     return StringCommand("python3 -I -c", QuoteString(programs.program(_PROGRAM)), *names, _WITHOUT)
 
 
 def answers(asked: Sequence[Asked[T]], lines: Sequence[str]) -> list[T | Untold] | None:
-    """What the command has printed, if that is whole."""
-    told = [*lines] * len(asked) if [*lines] == [_NEW] else lines
-    if len(told) != len(asked):
+    """Parse the output of the probes' command into one result each; None if it is incomplete."""
+    result_lines = [*lines] * len(asked) if [*lines] == [_NEW] else lines
+    if len(result_lines) != len(asked):
         return None
-    return [item.read(line) for item, line in zip(asked, told, strict=True)]
+    return [item.read(line) for item, line in zip(asked, result_lines, strict=True)]
 
 
 class Answer(FactBase[Any]):
-    """What a function returns that runs on the host. The command's `_stdin` is what is `Sent`."""
+    """The pyinfra fact that runs one probe. Its ``_stdin`` must be the probe's `Sent`."""
 
     @override
     def command(self, asked: Asked[Any]) -> StringCommand:

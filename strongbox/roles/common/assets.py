@@ -42,7 +42,10 @@ class KeyExchange(StrEnum):
 
 @dataclass(frozen=True)
 class Algorithm:
-    """:param primitive: as CycloneDX names it, such as ``signature`` or ``block-cipher``."""
+    """A cryptographic algorithm in the inventory.
+
+    :param primitive: as CycloneDX names it, such as ``signature`` or ``block-cipher``.
+    """
 
     name: str
     primitive: str
@@ -59,10 +62,11 @@ AES_256_XTS = Algorithm("AES-256-XTS", "block-cipher")
 
 @dataclass(frozen=True, kw_only=True)
 class Asset:
-    """
+    """An entry of the cryptographic inventory: a key, certificate or protocol.
+
     :param id: the same in every report, for as long as it is the same asset.
-    :param place: where it is stored or used; without the host's name, so that rows can be folded.
-    :param is_on_host: False for what is on the operator's machine, in a key service or with
+    :param place: where it is stored or used; without the host's name, so that rows can be merged.
+    :param is_on_host: False for an asset on the operator's machine, in a key service or with
         applications.
     :param is_observed: it was read from a host, a key service or a file, and not only declared.
     """
@@ -77,12 +81,13 @@ class Asset:
 
 @dataclass(frozen=True, kw_only=True)
 class Key(Asset):
-    """
+    """A key or password in the cryptographic inventory.
+
     :param material: as CycloneDX names it: ``secret-key``, ``private-key``, ``password``, …
     :param kind: None for a key that has no cryptoperiod, such as one that only decrypts.
-    :param created: the day (UTC) of the key material, where that was recorded.
-    :param date_error: why its key service gave no date. The id of such a key survives rotations,
-        so neither a declared date nor an earlier report can tell its age.
+    :param created: the day (UTC) on which the key material was created, if that was recorded.
+    :param date_error: why its key service gave no date. The id of such a key survives rotations, so
+        neither a declared date nor an earlier report can establish its age.
     :param date_file: the unsigned file from which *created* comes, if it does.
     :param rotation: the command or steps that replace it.
     """
@@ -131,7 +136,10 @@ class Protocol(Asset):
 
 @dataclass(frozen=True)
 class Listing:
-    """:param gaps: one line for each thing that could not be listed."""
+    """Entries of the cryptographic inventory, with the gaps in it.
+
+    :param gaps: one line for each thing that could not be listed.
+    """
 
     assets: tuple[Asset, ...] = ()
     gaps: tuple[str, ...] = ()
@@ -148,7 +156,7 @@ def collect(source: Callable[[], Iterable[Asset]]) -> Listing:
             assets.append(asset)
     except (CouldNotLook, OperatorError, PyinfraError) as error:
         return Listing(tuple(assets), (str(error),))
-    except Exception as error:  # a host can answer anything, which must not end the verification
+    except Exception as error:  # unexpected output of a host must not end the verification
         gap = f"some keys could not be listed ({type(error).__name__}: {error})"
         return Listing(tuple(assets), (gap[:300],))
     return Listing(tuple(assets))

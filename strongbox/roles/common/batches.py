@@ -46,7 +46,9 @@ def divide(names: Iterable[str], placement: Placement, most: int) -> list[list[s
 
 
 def _colour(names: Iterable[str], placement: Placement, most: int) -> list[list[str]]:
-    """DSATUR: the host that is excluded from most batches goes into the first that can take it."""
+    """Form batches by DSATUR: the host excluded from the most batches goes into the first that can
+    take it.
+    """
     excluded: dict[str, set[int]] = {name: set() for name in names}
     degree = {name: len(excluded.keys() & placement.neighbours[name]) for name in excluded}
     batches: list[list[str]] = []

@@ -1,7 +1,9 @@
-"""Asks the cluster's brokers, over their INTERNAL listener and as one of them.
+"""Connects to a cluster's servers with a node's own certificate, and queries the first that
+responds.
 
-Runs on hosts, see `roles.common.programs`. A question names ``servers``, the broker of this host
-first, and its key and truststore, if they speak TLS: see `roles.kafka.commands.question`.
+Runs on hosts, see `roles.common.programs`. Brokers are reached on their INTERNAL listener. The
+*question* argument names the ``servers``, this host's own first, and for TLS the keystore and
+truststore: see `roles.kafka.commands.question`.
 """
 
 from __future__ import annotations
@@ -11,7 +13,7 @@ from contextlib import AbstractContextManager
 from dataclasses import replace
 from typing import Any, TypeVar
 
-from strongbox.roles.common.frames import Ask as Ask  # where others import it from
+from strongbox.roles.common.frames import Ask as Ask  # re-exported
 from strongbox.roles.common.frames import (
     FrameError,
     Metadata,
@@ -27,38 +29,37 @@ from strongbox.roles.common.peer import context, conversation, trust
 
 BROKER_PRINCIPAL = "broker@cluster"
 PATIENCE_S = 30.0
-# Topics that begin so hold nothing, and nobody waits for them: by them brokers try whether they
-# reach one another.
+# Prefix of the empty topics that test whether brokers reach one another. Health checks ignore them.
 TRIED = "strongbox-reach-"
 Answer = TypeVar("Answer")
 
 
 def identified(question: dict[str, Any]) -> Callable[[str], AbstractContextManager[Ask]]:
-    """What begins a conversation with a server, ``host:port``.
+    """Return a function that connects to a ``host:port`` with this host's keystore and truststore.
 
-    :raises OSError: when this host's stores cannot be read.
+    :raises OSError: if the stores cannot be read.
     """
-    password, using = question["password"], None
+    password, tls_context = question["password"], None
     if question["keystore"]:
-        using = context(question["keystore"], password)
-        trust(using, question["truststore"], password)
+        tls_context = context(question["keystore"], password)
+        trust(tls_context, question["truststore"], password)
 
-    def talk(server: str) -> AbstractContextManager[Ask]:
+    def connect_to(server: str) -> AbstractContextManager[Ask]:
         name, port = server.rsplit(":", 1)
-        return conversation(name, int(port), using, PATIENCE_S)
+        return conversation(name, int(port), tls_context, PATIENCE_S)
 
-    return talk
+    return connect_to
 
 
 def first_answer(question: dict[str, Any], of: Callable[[Ask], Answer]) -> Answer:
-    """What the first broker says that can tell.
+    """Run the query *of* against each server in turn, and return the first successful result.
 
-    :raises OSError: when none can, with each one's reason.
+    :raises OSError: if all fail, with each one's reason.
     """
-    talk, problems = identified(question), []
+    connect_to, problems = identified(question), []
     for server in question["servers"]:
         try:
-            with talk(server) as ask:
+            with connect_to(server) as ask:
                 return of(ask)
         except (OSError, FrameError) as error:
             problems.append(f"{server}: {getattr(error, 'strerror', None) or error}")
@@ -66,24 +67,25 @@ def first_answer(question: dict[str, Any], of: Callable[[Ask], Answer]) -> Answe
 
 
 def active(ask: Ask) -> SeenQuorum:
-    """What the active controller knows; only that one tells, and brokers that know no ZooKeeper.
+    """Fetch the KRaft quorum's state from the active controller, or through a KRaft broker.
 
-    :raises FrameError: by any other.
+    :raises FrameError: if the server is neither.
     """
     return quorum(ask(describe_quorum()))
 
 
 def cluster(ask: Ask) -> Metadata:
+    """Fetch the brokers and partitions from a broker, without the topics of connectivity tests.
+
+    :raises FrameError: also if the broker has no metadata yet. Right after its own start, or the
+        controller's, it may report no partitions although it has some on disk.
     """
-    :raises FrameError: also for a broker that has not been told yet what there is: right after its
-        start, or the controller's, it may know of no partition, though some lie on its disks.
-    """
-    known = metadata(ask(describe_cluster()))
-    used = [item for item in known.partitions if not item.topic.startswith(TRIED)]
-    if not known.brokers or (
-        not known.partitions and on_disk(ask(describe_log_dirs(old=True)), old=True)
+    reported = metadata(ask(describe_cluster()))
+    used = [item for item in reported.partitions if not item.topic.startswith(TRIED)]
+    if not reported.brokers or (
+        not reported.partitions and on_disk(ask(describe_log_dirs(old=True)), old=True)
     ):
         raise FrameError(
             "the broker has not received the cluster's metadata yet (it may still be starting)"
         )
-    return replace(known, partitions=used)
+    return replace(reported, partitions=used)

@@ -14,12 +14,12 @@ from cryptography.hazmat.primitives.serialization.pkcs7 import load_der_pkcs7_ce
 
 from strongbox.roles.common.text import decode
 
-# Some put PKCS#7 between the marks of a certificate.
+# Some CAs put PKCS#7 between the PEM markers of a certificate.
 _DELIVERED = re.compile(
     r"-----BEGIN ((?:X509 |TRUSTED )?CERTIFICATE|PKCS7|PKCS #7 SIGNED DATA|CMS)-----"
     r"([^-]*)-----END"
 )
-# The same without marks: DER of some length, in base64.
+# A block without PEM markers: DER with a two-byte length, in base64.
 _BARE = re.compile(r"\bMII[A-Za-z0-9+/]{5}(?=[A-Za-z0-9+/=]{55})")
 _ESCAPED = re.compile(r"\\(?:u([0-9A-Fa-f]{4})|(.))")  # in JSON
 _PKCS12 = re.compile(rb"\x30(?:\x80|\x82..|\x83...)\x02\x01\x03\x30", re.DOTALL)
@@ -28,7 +28,7 @@ _ENCODED_PEM = re.compile(r"LS0tLS1CRUdJTi[A-Za-z0-9+/\s]*=*")
 
 
 class CertificateFileError(Exception):
-    """Why no certificate could be read, as the rest of a sentence about the file."""
+    """No certificate could be read from a file. The message continues a sentence about the file."""
 
 
 class NoCertificateError(CertificateFileError):
@@ -49,17 +49,20 @@ def read_certificates(data: bytes) -> tuple[x509.Certificate, ...]:
     text = _ENCODED_PEM.sub(_decoded_pem, text)
     try:
         blocks = [data] if in_der else _blocks(text)
-        found = tuple(dict.fromkeys(item for block in blocks for item in _of_der(block)))
+        certificates = tuple(dict.fromkeys(item for block in blocks for item in _of_der(block)))
     except (ValueError, UnsupportedAlgorithm):
         raise CertificateFileError("holds a damaged certificate") from None
-    if not found:
-        asks = "CERTIFICATE REQUEST-----" in text
-        raise NoCertificateError(f"holds {'a CSR and ' if asks else ''}no certificate")
-    return found
+    if not certificates:
+        is_csr = "CERTIFICATE REQUEST-----" in text
+        raise NoCertificateError(f"holds {'a CSR and ' if is_csr else ''}no certificate")
+    return certificates
 
 
 def _decoded_pem(found: re.Match[str]) -> str:
-    """What follows an unpadded block may be matched too, and ends up after the PEM's last line."""
+    """Decode a match of base64-encoded PEM.
+
+    Text after an unpadded block may be matched too, and ends up after the PEM's last line.
+    """
     encoded = "".join(found[0].split())
     return f"{b64decode(encoded[: len(encoded) // 4 * 4] + '==').decode('latin-1')}\n"
 
@@ -80,12 +83,14 @@ def _first_sequence(der: bytes) -> bytes:
 
 
 def _bare(text: str) -> Iterator[str]:
-    """Blocks without marks: each says itself how long it is, and the next may follow at once."""
+    """Yield base64 blocks that lack PEM markers. Each is cut at its DER length, as another may
+    follow.
+    """
     at = 0
-    while found := _BARE.search(text, at):
-        size = 4 + int.from_bytes(b64decode(found[0])[2:4])
+    while match := _BARE.search(text, at):
+        size = 4 + int.from_bytes(b64decode(match[0])[2:4])
         in_base64 = (size + 2) // 3 * 4
-        block = re.compile(rf"(?:[A-Za-z0-9+/=]\s*){{1,{in_base64}}}").match(text, found.start())
+        block = re.compile(rf"(?:[A-Za-z0-9+/=]\s*){{1,{in_base64}}}").match(text, match.start())
         assert block is not None
         yield block[0]
         at = block.end()

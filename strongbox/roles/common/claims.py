@@ -12,14 +12,17 @@ from dataclasses import dataclass
 
 
 class CouldNotLook(Exception):
-    """What a check needs could not be read; one line with the reason."""
+    """The state that a check needs could not be read, so its outcome is unknown. One line
+    says why.
+    """
 
 
 @dataclass(frozen=True)
 class Check:
-    """A claim, as a sentence that is true when all is well.
+    """The definition of a check: its ID, and a statement that is true when it passes.
 
-    :param serves: keys of `roles.evidence.requirements.REQUIREMENTS`.
+    :param serves: the compliance controls it supports, as keys of
+        `roles.evidence.requirements.REQUIREMENTS`.
     """
 
     id: str
@@ -29,7 +32,7 @@ class Check:
 
 @dataclass(frozen=True)
 class Observed:
-    """The evidence of a pass.
+    """The evidence for a passing check: the number of objects examined, and their description.
 
     :param count: how many objects the host reported and the check examined, never how many are
         declared. With 0 the check cannot pass.
@@ -64,12 +67,11 @@ class Judgement:
 
 @dataclass(frozen=True)
 class RoleClaim:
-    """A check that its role evaluates.
+    """A check, with the function by which its role evaluates it on a host.
 
-    :param ask: called for the host that it is about. Returns a `Judgement`, or only the deviations,
-        one line each.
-    :param seen: the evidence, or a function for it, where ``ask`` returns only deviations.
-    :param off: see `switched_off`.
+    :param ask: evaluates the check. Returns a `Judgement`, or only the deviations, one line each.
+    :param seen: the evidence, or a function that returns it, where ``ask`` returns only deviations.
+    :param off: the setting that disables the check; see `switched_off`.
     """
 
     check: Check
@@ -80,10 +82,10 @@ class RoleClaim:
     def judged(self) -> Judgement:
         if self.off:
             return Judgement((), "", off=(self.off,))
-        found = self.ask()
-        if isinstance(found, Judgement):
-            return found
-        return Judgement(found, self.seen if isinstance(self.seen, str) else self.seen())
+        outcome = self.ask()
+        if isinstance(outcome, Judgement):
+            return outcome
+        return Judgement(outcome, self.seen if isinstance(self.seen, str) else self.seen())
 
 
 def switched_off(check: Check, setting: str) -> RoleClaim:

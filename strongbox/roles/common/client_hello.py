@@ -62,20 +62,21 @@ def read_tls_record(connection: socket.socket) -> bytes:
     """Return the next TLS record, or as much as came before the peer closed the connection."""
     record = b""
     while len(record) < 5 + int.from_bytes(record[3:5], "big"):
-        if not (some := connection.recv(4096)):
+        if not (chunk := connection.recv(4096)):
             break
-        record += some
+        record += chunk
     return record
 
 
 def selected_group(connection: socket.socket, name: str, groups: tuple[int, ...]) -> str | None:
-    """Return the group that a server selects of these: empty if it refuses, None if it is unclear.
+    """Return the key exchange group that a TLS server selects from *groups*.
 
-    A TLS 1.3 ClientHello without a key share makes the server name the group in a
-    HelloRetryRequest (RFC 8446, 4.2.8). Only an alert is a refusal: a server at its connection
-    limit, or a proxy, closes the connection whatever it is offered.
+    The result is empty if the server refuses them all, and None if its reply is inconclusive. A TLS
+    1.3 ClientHello without a key share makes the server name the group in a HelloRetryRequest (RFC
+    8446, 4.2.8). Only an alert is a refusal: a server at its connection limit, or a proxy, closes
+    the connection whatever it is offered.
 
-    :raises OSError: as the connection does.
+    :raises OSError: if the connection fails.
     """
     extensions = ((_SUPPORTED_VERSIONS, b"\2\3\4"), (_KEY_SHARE_EXTENSION, b"\0\0"))
     connection.sendall(greeting(0x0303, _TLS13_SUITES, name, groups, extensions))
@@ -97,7 +98,9 @@ def has_hybrid_group(client_hello: bytes) -> bool:
 
 
 def _hello_extension(record: bytes, message: int, wanted: int) -> bytes:
-    """Return an extension's content; empty if the record is no such message, or lacks it."""
+    """Return the content of an extension in a TLS hello; empty for another message, or if it is
+    absent.
+    """
     try:
         if record[0] != _HANDSHAKE_RECORD or record[5] != message:
             return b""

@@ -1,4 +1,6 @@
-"""Turns values into bytes and back, by tables of their fields. Pure, and runs on hosts too."""
+"""Encodes and decodes Kafka and ZooKeeper messages according to a schema. Pure; runs on
+hosts too.
+"""
 
 from __future__ import annotations
 
@@ -16,7 +18,7 @@ _LIKELY_CAUSE = "the server may not be Kafka, or not a supported release"
 
 
 class FrameError(ValueError):
-    """An answer that is an error, or that cannot be read. ``code`` is Kafka's, 0 without one."""
+    """A server's response is an error, or is malformed. ``code`` is Kafka's error code, or 0."""
 
     def __init__(self, said: str, code: int = 0) -> None:
         super().__init__(said)
@@ -24,39 +26,45 @@ class FrameError(ValueError):
 
 
 def table(text: str) -> dict[str, Any]:
-    """
-    :param text: fields in their order, as in ``host:string racks:[string]? disks:[size:int64]``.
-        There are `_NUMBERS`, ``string``, ZooKeeper's longer ``ustring``, ``bytes``, ``uuid`` and
-        arrays. What may be null has a ``?``.
+    """Parse the text form of a message schema into a dictionary of field types.
+
+    :param text: the fields in order, as in ``host:string racks:[string]? disks:[size:int64]``.
+        Types are `_NUMBERS`, ``string``, ZooKeeper's longer ``ustring``, ``bytes``, ``uuid`` and
+        arrays. A ``?`` marks a nullable type.
     """
     (fields, *_) = _next_kind(iter(re.findall(r"\w+:|\w+\??|\[|\]\??", f"[{text}]")))
     return dict(fields)
 
 
 def _next_kind(words: Iterator[str]) -> Any:
-    """The next one: an array is a list of its kind, with a None behind it if it may be null."""
+    """Parse the next type of a schema. An array becomes ``[type]``, or ``[type, None]`` if
+    nullable.
+    """
     if (first := next(words)) != "[":
         return first
-    found: Any = {}
+    element: Any = {}
     for word in words:
         if word[0] == "]":
-            return [found, *[None] * (word != "]")]
+            return [element, *[None] * (word != "]")]
         if word[-1] == ":":
-            found[word[:-1]] = _next_kind(words)
+            element[word[:-1]] = _next_kind(words)
         else:
-            found = word
+            element = word
     raise AssertionError(
         "an array has no end in a protocol schema, which is a bug in strongbox: report it"
     )
 
 
 def packed(kind: Any, value: Any, flexible: bool = False) -> bytes:
-    """
-    :param value: of a structure its fields in their order.
-    :param flexible: lengths are those of Kafka's newer requests, and tags follow each structure.
+    """Encode a value of a schema type in the wire format.
+
+    :param value: for a structure, its fields in order.
+    :param flexible: use Kafka's flexible encoding: compact lengths, and tags after each structure.
     """
     if isinstance(kind, dict):
-        fields = [packed(of, value[at], flexible) for at, of in enumerate(kind.values())]
+        fields = [
+            packed(field_type, value[at], flexible) for at, field_type in enumerate(kind.values())
+        ]
         return b"".join(fields) + b"\0" * flexible
     if isinstance(kind, list):
         items = b"".join(packed(kind[0], item, flexible) for item in value or ())
@@ -77,16 +85,17 @@ def _length(value: Any, number: str, flexible: bool) -> bytes:
     size = -1 if value is None else len(value)
     if not flexible:
         return _NUMBERS[number].pack(size)
-    rest, made = size + 1, b""
+    rest, encoded = size + 1, b""
     while rest > 0x7F:
-        rest, made = rest >> 7, made + bytes([rest & 0x7F | 0x80])
-    return made + bytes([rest])
+        rest, encoded = rest >> 7, encoded + bytes([rest & 0x7F | 0x80])
+    return encoded + bytes([rest])
 
 
 class Reader:
-    """Of an answer: each call takes what comes next. ``tags`` are those of its last structure.
+    """Decodes the fields of a response in sequence. ``tags`` has the last structure's tagged
+    fields.
 
-    :raises FrameError: when there is no more, or it cannot be that.
+    :raises FrameError: if the response is truncated or malformed.
     """
 
     def __init__(self, data: bytes, flexible: bool = False) -> None:
@@ -94,15 +103,17 @@ class Reader:
         self.tags: dict[int, bytes] = {}
 
     def value(self, kind: Any) -> Any:
-        """Structures are dictionaries, and a uuid is its digits."""
+        """Decode the next value of a schema type. A structure becomes a dictionary, a UUID its hex
+        digits.
+        """
         if isinstance(kind, str) and kind in _NUMBERS:
             return self._number(kind)
         if isinstance(kind, dict):
-            found = {name: self.value(of) for name, of in kind.items()}
+            fields = {name: self.value(field_type) for name, field_type in kind.items()}
             if self._flexible:
                 self.tags = {self._varint(): self._exactly(self._varint())
                              for _ in range(self._varint())}  # fmt: skip
-            return found
+            return fields
         if isinstance(kind, list):
             size = self._size("int32", None in kind)
             return None if size < 0 else [self.value(kind[0]) for _ in range(size)]

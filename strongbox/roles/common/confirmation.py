@@ -17,7 +17,9 @@ def require_confirmation(ask: Callable[[], None]) -> None:
 
 
 def before_change() -> None:
-    """Called before a step's command runs, and before a file on this machine changes."""
+    """Ask the operator for a pending confirmation. Call it before a command runs or a local file
+    changes.
+    """
     for ask in _PENDING:
         ask()
     _PENDING.clear()

@@ -25,8 +25,10 @@ def is_in_future(day: datetime.date, now: datetime.date) -> bool:
 
 @dataclass(frozen=True)
 class Cryptoperiods:
-    """
-    :param days: by `KeyKind`.
+    """The declared maximum ages of keys, and the creation dates declared for keys without a
+    recorded one.
+
+    :param days: the maximum age, by `KeyKind`.
     :param dates: declared creation dates, by `Key.id`.
     """
 
@@ -38,7 +40,7 @@ class Cryptoperiods:
         return self.days.get(key.kind, 0) if key.kind else 0
 
     def created(self, key: Key) -> datetime.date | None:
-        """Return the recorded date, or else the declared one."""
+        """Return the key's recorded creation date, or else the declared one."""
         return key.created or (None if key.date_error else self.dates.get(key.id))
 
     def without_refuted(self, first_listed: Mapping[str, datetime.date]) -> Cryptoperiods:

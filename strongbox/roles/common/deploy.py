@@ -12,14 +12,20 @@ from strongbox.roles.common.plan import ManagedDirectory
 
 @dataclass(frozen=True)
 class HostBase:
+    """The packages, service accounts and folders that a host needs before its services
+    are set up.
+    """
+
     packages: Sequence[str]
     accounts: Sequence[str]
     directories: Sequence[ManagedDirectory]
-    paths: Sequence[str]  # everything that later operations of the run look at
+    paths: Sequence[str]  # all paths that later operations of the run inspect
 
 
 def prepare_host(base: HostBase) -> None:
-    """Packages and accounts: what volumes, and the folders on them, need to be there before."""
+    """Install the packages and create the service accounts that volumes and their folders depend
+    on.
+    """
     host_base(
         name="Host: packages and service accounts",
         packages=base.packages,
@@ -28,10 +34,12 @@ def prepare_host(base: HostBase) -> None:
 
 
 def make_folders(base: HostBase) -> None:
-    """The folders on the volumes, which are mounted by now."""
+    """Create the services' folders. The volumes must be mounted by now."""
     managed_paths(name="Host: folders", wanted=base.directories)
 
 
 def install_software(archive: Archive) -> None:
-    """Beside what runs, which goes on with the software that it was started with."""
+    """Unpack an archive beside the installed ones. Running processes keep the software they started
+    with.
+    """
     installed_archive(name="Host: software", archive=archive)

@@ -1,4 +1,4 @@
-"""What is told to an operator in place of a traceback."""
+"""The base class of errors that are shown to the operator without a traceback."""
 
 from __future__ import annotations
 
@@ -6,5 +6,6 @@ from pyinfra.api.exceptions import PyinfraError
 
 
 class OperatorError(PyinfraError):
-    """What is wrong and what to do, a line for each problem. It ends the ``strongbox`` command, or
-    pyinfra's run."""
+    """An error that ends the ``strongbox`` command or a deploy, with a line for each problem and
+    its fix.
+    """

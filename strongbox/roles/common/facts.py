@@ -1,7 +1,8 @@
-"""What a host has, read with one remote command for each fact.
+"""pyinfra facts that tell a failed read from an empty result, and the facts about packages and
+accounts.
 
-Every fact ends its output with a sentinel. Without it the answer is `None`, which means "could not
-look" and never "not there": pyinfra returns a fact's default when the connection or sudo failed.
+Every fact ends its output with a sentinel. Without it the result is `None`, which means "unknown"
+and never "absent": pyinfra returns a fact's default when the connection or sudo failed.
 """
 
 from __future__ import annotations
@@ -22,13 +23,18 @@ END = "--end--"
 
 
 def complete(output: list[str]) -> list[str] | None:
-    """The lines before the sentinel, or None when the command did not reach its end."""
+    """Return a command's output up to the sentinel, or None if the command did not reach
+    its end.
+    """
     lines = [line.rstrip("\r") for line in output]
     return lines[:-1] if lines and lines[-1] == END else None
 
 
 class Fact(FactBase[T | None], Generic[T]):
-    """``read`` makes it of the lines before the sentinel, or raises a ValueError."""
+    """A fact whose output must end with the sentinel.
+
+    A subclass's ``read`` parses the lines before the sentinel, or raises ValueError.
+    """
 
     read: Callable[[list[str]], T | None]
 
@@ -46,7 +52,7 @@ class Fact(FactBase[T | None], Generic[T]):
 
 
 def marked(lines: Iterable[str], mark: str) -> tuple[str, ...]:
-    """What is behind the *mark* on the lines that begin with it."""
+    """Return the rest of each line whose first word is *mark*."""
     return tuple(line.removeprefix(f"{mark} ") for line in lines if line.startswith(f"{mark} "))
 
 
@@ -55,7 +61,9 @@ def shell_words(words: Sequence[str]) -> list[QuoteString]:
 
 
 class HostBaseState(Fact[Missing]):
-    """Which of the packages are not installed, and which of the accounts are not there."""
+    """The fact that lists the packages that are not installed and the accounts that do
+    not exist.
+    """
 
     @override
     def command(
@@ -72,7 +80,9 @@ class HostBaseState(Fact[Missing]):
 
 
 class UnknownPackages(Fact[tuple[tuple[str, ...], tuple[str, ...]]]):
-    """Which of the packages a host could not install, and why it does not know of all there are."""
+    """The fact that lists the packages that no repository has, and the errors of unreachable
+    repositories.
+    """
 
     @override
     def command(self, packages: Sequence[str], manager: Manager) -> StringCommand:

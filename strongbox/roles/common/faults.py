@@ -29,13 +29,14 @@ _REMEDIES = {
 
 @dataclass(frozen=True)
 class Fault:
-    """
+    """A published vulnerability or defect, with the releases that fix it and its mitigation.
+
     :param software: ``kafka``, ``zookeeper``, or ``connect`` for workers.
-    :param name: as it is published.
-    :param means: what somebody can do, or what happens.
-    :param gone: the first releases without it, one of each line.
-    :param closed: what closes it before, such as a setting or an argument that the process must
-        have; empty for nothing.
+    :param name: the CVE or issue ID.
+    :param means: its impact.
+    :param gone: the first fixed release of each release line.
+    :param closed: the mitigation for earlier releases, such as a setting or an argument that the
+        process must have; empty if there is none.
     """
 
     software: str
@@ -45,9 +46,11 @@ class Fault:
     closed: str = ""
 
     def is_in(self, version: str) -> bool:
-        has = _numbers(version)
-        line = next((item for item in self.gone if _numbers(item)[:2] == has[:2]), self.gone[-1])
-        return has < _numbers(line)
+        installed = _numbers(version)
+        fixed_in = next(
+            (item for item in self.gone if _numbers(item)[:2] == installed[:2]), self.gone[-1]
+        )
+        return installed < _numbers(fixed_in)
 
 
 KNOWN = (
@@ -92,17 +95,21 @@ KNOWN = (
 
 
 def opened(software: str, version: str, arguments: Sequence[str] = _ARGUMENTS) -> list[str]:
-    """Faults that nothing closes, one line each with the remedy.
+    """Return a line, with the remedy, for each advisory that affects a version and is not
+    mitigated.
 
-    :param arguments: of the process.
+    :param arguments: the command line of the process, as some mitigations are arguments.
     """
     return [
-        f"{software} {version} has {item.name}, so {item.means}: "
-        f"{'' if item.closed else _REMEDIES[software]}run deploys/site.py"
-        for item in KNOWN
-        if item.software == software
-        and item.is_in(version)
-        and (not item.closed or (item.closed in _ARGUMENTS and item.closed not in arguments))
+        f"{software} {version} has {advisory.name}, so {advisory.means}: "
+        f"{'' if advisory.closed else _REMEDIES[software]}run deploys/site.py"
+        for advisory in KNOWN
+        if advisory.software == software
+        and advisory.is_in(version)
+        and (
+            not advisory.closed
+            or (advisory.closed in _ARGUMENTS and advisory.closed not in arguments)
+        )
     ]
 
 

@@ -1,4 +1,4 @@
-"""Files on the operator's machine that appear complete or not at all."""
+"""Writes files atomically, and locks folders, on the operator's machine."""
 
 from __future__ import annotations
 
@@ -13,9 +13,9 @@ from strongbox.roles.common.confirmation import before_change
 
 
 def write(path: Path, data: bytes, mode: int = 0o600) -> None:
-    """Puts a file in place of the one that is there, if any, and on the disk before it returns.
+    """Create or replace a file atomically, and sync it to disk.
 
-    A process that is killed leaves the old one, and perhaps a temporary ``.NAME.…`` beside it.
+    A killed process leaves the old file, and perhaps a temporary ``.NAME.…`` beside it.
     """
     with _complete(path, data, mode) as temporary:
         temporary.replace(path)
@@ -23,12 +23,12 @@ def write(path: Path, data: bytes, mode: int = 0o600) -> None:
 
 
 def write_new(path: Path, data: bytes, mode: int = 0o600) -> None:
-    """The same for a file that is not there yet.
+    """Create a file atomically and sync it to disk, but never replace an existing one.
 
-    :raises FileExistsError: when the path is taken.
+    :raises FileExistsError: if the path exists.
     """
     with _complete(path, data, mode) as temporary:
-        # A link, unlike a rename, never replaces what is there.
+        # A link, unlike a rename, never replaces an existing file.
         os.link(temporary, path)
     sync_folder(path.parent)
 
@@ -50,7 +50,7 @@ def _complete(path: Path, data: bytes, mode: int) -> Iterator[Path]:
 
 
 def sync_folder(folder: Path) -> None:
-    """Makes a new, renamed or removed name in it survive a power cut."""
+    """Sync a folder, so that new, renamed and removed entries survive a power cut."""
     descriptor = os.open(folder, os.O_RDONLY | os.O_DIRECTORY | os.O_CLOEXEC)
     try:
         os.fsync(descriptor)
@@ -60,9 +60,9 @@ def sync_folder(folder: Path) -> None:
 
 @contextmanager
 def locked(folder: Path, busy: Exception | None = None) -> Iterator[None]:
-    """Locks a folder against other processes.
+    """Hold an exclusive lock on a folder against other processes.
 
-    :param busy: is raised if another process has the lock; without it, this waits.
+    :param busy: raised if another process has the lock; without it, this waits.
     """
     descriptor = os.open(folder, os.O_RDONLY | os.O_DIRECTORY | os.O_CLOEXEC)
     try:

@@ -1,4 +1,6 @@
-"""Arguments as earlier releases had them, of functions that deploys of operators may call."""
+"""Keeps the argument names of earlier releases working, for functions that operators'
+deploys call.
+"""
 
 from __future__ import annotations
 
@@ -11,31 +13,32 @@ F = TypeVar("F", bound=Callable[..., Any])
 
 
 def formerly(*arguments: str, **renamed: str) -> Callable[[F], F]:
-    """Lets a function be called as before, too.
+    """Return a decorator that lets a function also be called with its former arguments.
 
-    :param arguments: all that it had, in their order, when there were more of them.
-    :param renamed: what an argument is called now, by its former name.
+    :param arguments: the whole former argument list, in order, if some were removed. Those are
+        ignored.
+    :param renamed: each argument's current name, by its former name.
     """
 
     def decorate(function: F) -> F:
-        known = signature(function).parameters
-        gone = {*arguments} - {*known}
-        most = sum(item.kind is not item.KEYWORD_ONLY for item in known.values())
+        parameters = signature(function).parameters
+        removed = {*arguments} - {*parameters}
+        max_positional = sum(item.kind is not item.KEYWORD_ONLY for item in parameters.values())
 
-        def today(*given: Any, **named: Any) -> tuple[tuple[Any, ...], dict[str, Any]]:
+        def translate(*given: Any, **named: Any) -> tuple[tuple[Any, ...], dict[str, Any]]:
             named = {renamed.get(name, name): value for name, value in named.items()}
-            # An argument that would be given twice says that another was meant.
-            twice = {*list(known)[: len(given)]} & {*named}
-            if arguments and (len(given) > most or gone & {*named} or twice):
+            # An argument that would be given twice shows that the caller uses the former order.
+            twice = {*list(parameters)[: len(given)]} & {*named}
+            if arguments and (len(given) > max_positional or removed & {*named} or twice):
                 given, named = (), {**dict(zip(arguments, given, strict=False)), **named}
-            return given, {name: value for name, value in named.items() if name not in gone}
+            return given, {name: value for name, value in named.items() if name not in removed}
 
         @wraps(function)
         def call(*given: Any, **named: Any) -> Any:
-            given, named = today(*given, **named)
+            given, named = translate(*given, **named)
             return function(*given, **named)
 
-        vars(call)["today"] = today
+        vars(call)["today"] = translate
         return call  # type: ignore[return-value]
 
     return decorate

@@ -1,10 +1,11 @@
-"""A few of Kafka's requests, and their answers. Pure, and runs on hosts too.
+"""Builds the Kafka requests that strongbox sends, and parses the responses. Pure; runs on hosts
+too.
 
 They are far cheaper than Kafka's own tools, which start a Java process each. Each is an `Api`, with
 the fields of Kafka's message specifications (https://kafka.apache.org/protocol) in a version that
-Kafka 3.9 and 4 have in common. Lengths in front of frames are not here.
+Kafka 3.9 and 4 have in common. Frames here have no length prefix.
 
-What reads an answer raises a `FrameError` when it cannot be read, or refuses all that was asked.
+A parser raises `FrameError` if the response is malformed, or rejects the whole request.
 """
 
 from __future__ import annotations
@@ -14,25 +15,25 @@ from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass, field
 from typing import Any, NamedTuple
 
-from strongbox.roles.common.codec import FrameError as FrameError  # where others import it from
+from strongbox.roles.common.codec import FrameError as FrameError  # re-exported
 from strongbox.roles.common.codec import Reader, packed, table
 from strongbox.roles.common.run_name import run_name
 
 TOPIC, BROKER, BROKER_LOGGER = 2, 4, 8  # kinds of Kafka's config resources
-UNKNOWN_TOPIC = 3  # an error
-# Sources of a setting: of one topic, changed at run time for one broker, and nobody's.
+UNKNOWN_TOPIC = 3  # an error code
+# Config sources: the topic's own, dynamic for one broker, and the default.
 OF_TOPIC, OF_BROKER, BY_DEFAULT = 1, 2, 5
 DYNAMIC = {OF_BROKER, 3}
 _OF_CONTROLLERS = "__cluster_metadata"
-BROKERS, CONTROLLERS = 1, 2  # by whom a cluster is described
+BROKERS, CONTROLLERS = 1, 2  # endpoint types of DescribeCluster
 MIN_ISR = "min.insync.replicas"
-IN_STEP_MS = 2000  # a controller that has not asked for so long looks for another leader
+IN_STEP_MS = 2000  # a controller that has not fetched for this long looks for another leader
 ALLOW = 3
 CLIENT_ID = "strongbox"
 _MECHANISMS = {1: "SCRAM-SHA-256", 2: "SCRAM-SHA-512"}
 _ANY = 1
 _SET, _DELETE = 0, 1
-# Fields that many answers have: for how long Kafka takes no more requests, and why it refuses.
+# Fields of many responses: the throttle time, and the error code with its message.
 DELAY, ERROR = "delay_ms:int32", "error:int16 said:string?"
 # Kafka's names of the errors that administrative requests commonly get.
 _ERRORS = {
@@ -50,7 +51,7 @@ _ERRORS = {
     95: "INVALID_UPDATE_VERSION", 96: "FEATURE_UPDATE_FAILED", 126: "DUPLICATE_VOTER",
     127: "VOTER_NOT_FOUND",
 }  # fmt: skip
-Ask = Callable[[bytes], bytes]  # sends a frame and returns its answer
+Ask = Callable[[bytes], bytes]  # sends a request frame and returns the response
 
 
 def client_id() -> str:
@@ -60,9 +61,11 @@ def client_id() -> str:
 
 @dataclass(frozen=True)
 class Api:
-    """A request and its answer, in the words of `codec.table`.
+    """One version of a Kafka API, with its request and response schemas (see `codec.table`).
 
-    :param flexible: as Kafka calls that version.
+    :param asks: the schema of the request.
+    :param tells: the schema of the response.
+    :param flexible: this version uses Kafka's flexible encoding.
     """
 
     key: int
@@ -72,32 +75,38 @@ class Api:
     flexible: bool = False
 
     def __call__(self, ask: Ask, *fields: Any) -> Any:
-        """What `read` finds in the answer."""
+        """Send a request with these fields, and return the parsed response."""
         return self.read(ask(self.frame(*fields)))
 
     def frame(self, *fields: Any) -> bytes:
-        """:param fields: in their order, and so are those of structures in them."""
+        """Encode a request frame.
+
+        :param fields: in the schema's order, as are the fields of nested structures.
+        """
         head = struct.pack(">hhi", self.key, self.version, 1) + packed("string", client_id())
         body = packed(table(self.asks), fields, self.flexible)
         return head + b"\0" * self.flexible + body
 
     def read(self, answer: bytes) -> Any:
-        """Its fields by name."""
+        """Return the fields of a response by name; raise `FrameError` if it has a
+        top-level error.
+        """
         reader = Reader(answer, self.flexible)
         reader.value(table("request:int32"))
-        found = reader.value(table(self.tells))
+        response = reader.value(table(self.tells))
         reader.end()
-        if problem := refusal(found):
+        if problem := refusal(response):
             raise problem
-        return found
+        return response
 
 
 def refusal(found: Mapping[str, Any], of: str = "") -> FrameError | None:
+    """Return the `FrameError` for the error code in a response, or None if there is no error.
+
+    :param found: the fields of a response, or of one of its items.
     """
-    :param found: fields of an answer, or of a part of it.
-    """
-    code, said = found.get("error"), found.get("said")
-    return FrameError(error_text(code, said, of), code) if code else None
+    code, message = found.get("error"), found.get("said")
+    return FrameError(error_text(code, message, of), code) if code else None
 
 
 def error_text(code: int, said: str | None = None, of: str = "") -> str:
@@ -117,10 +126,11 @@ METADATA = "metadata.version"
 
 @dataclass(frozen=True)
 class Versions:
-    """
-    :param apis: numbers of the requests that a server knows.
-    :param newest: of each feature, the newest version that it can have there.
-    :param now: the one that the cluster has, without those that are 0.
+    """The APIs and feature levels that a server reports in its ApiVersions response.
+
+    :param apis: the keys of the APIs that it supports.
+    :param newest: the highest level that it supports of each feature.
+    :param now: the cluster's finalized level of each feature, without those at 0.
     """
 
     apis: frozenset[int] = frozenset()
@@ -129,23 +139,23 @@ class Versions:
 
 
 def versions(ask: Ask) -> Versions:
-    """Releases before 2.4 do not tell."""
+    """Fetch a server's supported APIs and feature levels. The result is empty before Kafka 2.4."""
     answer = ask(_VERSIONS.frame(CLIENT_ID, "1"))
     error = int.from_bytes(answer[4:6], "big")
-    if error == _UNSUPPORTED:  # and the rest is in the first version's words
+    if error == _UNSUPPORTED:  # the rest of the response has the format of version 0
         return Versions()
     if error:
-        said = error_text(error, of=" to an ApiVersions request")
-        raise FrameError(f"{said}: see its server.log", error)
-    # What comes before this answer has no tags, whatever its version.
+        message = error_text(error, of=" to an ApiVersions request")
+        raise FrameError(f"{message}: see its server.log", error)
+    # The header of this response has no tagged fields, whatever its version.
     reader = Reader(answer[6:], flexible=True)
     apis = reader.value(table(_VERSIONS.tells))["apis"]
     reader.end()
 
     def features(tag: int, one: str, other: str) -> dict[str, int]:
-        told = Reader(reader.tags.get(tag, b"\1"), flexible=True)
-        of = told.value(table(f"of:[name:string {one}:int16 {other}:int16]")["of"])
-        return {item["name"]: item["most"] for item in of}
+        tag_reader = Reader(reader.tags.get(tag, b"\1"), flexible=True)
+        levels = tag_reader.value(table(f"of:[name:string {one}:int16 {other}:int16]")["of"])
+        return {item["name"]: item["most"] for item in levels}
 
     newest, now = features(0, "least", "most"), features(2, "most", "least")
     return Versions(frozenset(item["key"] for item in apis), newest, now)
@@ -153,10 +163,11 @@ def versions(ask: Ask) -> Versions:
 
 @dataclass(frozen=True)
 class Setting:
-    """``value`` is None when the broker does not tell it, as it does not with passwords.
+    """One entry of a broker's or topic's configuration, as DescribeConfigs reports it.
 
-    ``of_broker`` is what a topic's would be by the broker that was asked, with the name that it has
-    there, and ``by_default`` what it would be if nobody had set any; only when that was asked too.
+    ``value`` is None if the broker withholds it, as it does passwords. If synonyms were requested,
+    ``of_broker`` is the name and value that a topic would inherit from the queried broker, and
+    ``by_default`` is Kafka's default.
     """
 
     name: str
@@ -177,40 +188,42 @@ _DESCRIBE_CONFIGS = Api(
 def describe_configs(
     kind: int, *names: str, setting: str | None = None, synonyms: bool = False
 ) -> bytes:
-    """Asks for all settings of brokers or topics, the levels of a broker's loggers, or for one
-    setting.
+    """Build a DescribeConfigs request for brokers, topics or a broker's loggers.
 
-    :param synonyms: also for what they would be otherwise.
+    :param setting: request only this setting, and not all.
+    :param synonyms: also request the values that each setting overrides.
     """
-    wanted = None if setting is None else [setting]
-    return _DESCRIBE_CONFIGS.frame([(kind, name, wanted) for name in names], synonyms)
+    keys = None if setting is None else [setting]
+    return _DESCRIBE_CONFIGS.frame([(kind, name, keys) for name in names], synonyms)
 
 
 def configs_of(answer: bytes) -> dict[str, list[Setting] | FrameError]:
-    """Settings by the name of their broker or topic, or why it could not be described."""
+    """Parse a DescribeConfigs response into the entries, or the error, of each broker or topic."""
     return {
-        of["name"]: refusal(of) or [_setting(item) for item in of["settings"]]
-        for of in _DESCRIBE_CONFIGS.read(answer)["resources"]
+        resource["name"]: refusal(resource) or [_setting(item) for item in resource["settings"]]
+        for resource in _DESCRIBE_CONFIGS.read(answer)["resources"]
     }
 
 
 def _setting(told: Mapping[str, Any]) -> Setting:
-    others = (it for it in told["synonyms"] if it["source"] != OF_TOPIC)
-    of_broker = next(((it["name"], it["value"]) for it in others), None)
-    default = next((it["value"] for it in told["synonyms"] if it["source"] == BY_DEFAULT), None)
+    others = (synonym for synonym in told["synonyms"] if synonym["source"] != OF_TOPIC)
+    of_broker = next(((synonym["name"], synonym["value"]) for synonym in others), None)
+    default = next(
+        (synonym["value"] for synonym in told["synonyms"] if synonym["source"] == BY_DEFAULT), None
+    )
     return Setting(told["name"], told["value"], told["source"], of_broker, default)
 
 
 def configs(answer: bytes) -> list[Setting]:
-    """Settings of all that was asked for.
+    """Parse a DescribeConfigs response into one list of the entries of all its resources.
 
-    :raises FrameError: also when one of them could not be described.
+    :raises FrameError: also if one resource could not be described.
     """
     settings = []
-    for found in configs_of(answer).values():
-        if isinstance(found, FrameError):
-            raise found
-        settings += found
+    for entries in configs_of(answer).values():
+        if isinstance(entries, FrameError):
+            raise entries
+        settings += entries
     return settings
 
 
@@ -224,20 +237,24 @@ ALTER_CONFIGS = Api(
 def alter_configs(
     kind: int, changes: Mapping[str, Mapping[str, str | None]], dry: bool = False
 ) -> bytes:
-    """Changes settings of brokers or topics; of all brokers together under the name ``""``.
+    """Build an IncrementalAlterConfigs request for brokers or topics; ``""`` names all brokers.
 
-    :param changes: what has no value goes back to what it is by default.
+    :param changes: the new values by resource name. None resets a setting to its default.
     """
     resources = [
-        (kind, name, [(key, _DELETE if new is None else _SET, new) for key, new in some.items()])
-        for name, some in changes.items()
+        (
+            kind,
+            name,
+            [(key, _DELETE if new is None else _SET, new) for key, new in settings.items()],
+        )
+        for name, settings in changes.items()
     ]
     return ALTER_CONFIGS.frame(resources, dry)
 
 
 @dataclass(frozen=True)
 class PartitionState:
-    """``leader`` is -1 while the partition is offline."""
+    """A partition's leader, replicas and ISR. ``leader`` is -1 while the partition is offline."""
 
     topic: str
     number: int
@@ -248,10 +265,11 @@ class PartitionState:
 
 @dataclass(frozen=True)
 class Metadata:
-    """What a broker knows of its cluster: the brokers that live, each with the address to which it
-    sends whoever asks, partitions, and the active controller's id, -1 while there is none.
+    """A broker's view of its cluster, from a Metadata response.
 
-    ``operations`` has the bits of what whoever asks may do with a topic, if it was asked for.
+    ``brokers`` has the advertised address of each live broker. ``controller`` is the active
+    controller's ID, or -1 if there is none. ``operations`` has the bit field of the client's
+    authorized operations on each topic, if that was requested.
     """
 
     brokers: Mapping[int, str]
@@ -271,37 +289,41 @@ _METADATA = Api(
 
 
 def describe_cluster(topics: Sequence[str] | None = None) -> bytes:
-    """Asks for all brokers and partitions, or those of some topics only, and then for what whoever
-    asks may do with them. No topic is made by it."""
+    """Build a Metadata request for all topics, or for some and the client's authorized operations
+    on them.
+
+    It never creates a topic.
+    """
     if topics is None:
         return _METADATA.frame(None, False, False, False)
     return _METADATA.frame([(name,) for name in topics], False, False, True)
 
 
 def metadata(answer: bytes) -> Metadata:
+    """Parse a Metadata response.
+
+    :raises FrameError: also if a topic could not be described.
     """
-    :raises FrameError: also when a topic could not be described.
-    """
-    found = _METADATA.read(answer)
+    response = _METADATA.read(answer)
     partitions, operations = [], {}
-    for topic in found["topics"]:
+    for topic in response["topics"]:
         name, error = topic["name"], refusal(topic, f" for topic {topic['name']}")
-        if error and error.code != UNKNOWN_TOPIC:  # which is being deleted
+        if error and error.code != UNKNOWN_TOPIC:  # an unknown topic is being deleted
             raise error
         if topic["operations"] >= 0 and not error:
             operations[name] = topic["operations"]
-        # A partition's error says that it is offline, which the leader tells too.
+        # A partition's error means that it is offline, which its leader of -1 shows too.
         partitions += [
             PartitionState(name, item["number"], item["leader"], item["replicas"], item["isr"])
             for item in topic["partitions"]
         ]
-    brokers = {item["id"]: f"{item['host']}:{item['port']}" for item in found["brokers"]}
-    racks = {item["id"]: item["rack"] for item in found["brokers"] if item["rack"]}
-    return Metadata(brokers, found["controller"], partitions, operations, racks)
+    brokers = {item["id"]: f"{item['host']}:{item['port']}" for item in response["brokers"]}
+    racks = {item["id"]: item["rack"] for item in response["brokers"] if item["rack"]}
+    return Metadata(brokers, response["controller"], partitions, operations, racks)
 
 
-# Since these versions Kafka refuses what goes beyond `controller_mutation_rate`. With older ones it
-# does it, and then takes nothing for as long as that was too fast.
+# From these versions on, Kafka rejects requests that exceed `controller_mutation_rate`. With older
+# ones it carries them out, and then throttles the connection to make up for it.
 CREATE_TOPICS = Api(
     19, 6,
     "topics:[name:string partitions:int32 replicas:int16 placed:[number:int32 brokers:[int32]] "
@@ -316,7 +338,7 @@ _DESCRIBE_LOG_DIRS = Api(
     "number:int32 size:int64 lag:int64 future:bool]] total:int64 usable:int64]",
     flexible=True,
 )  # fmt: skip
-# Releases before 3.3 know this one, which does not tell how large disks are.
+# The version for releases before 3.3. It does not report disk sizes.
 _DESCRIBE_LOG_DIRS_1 = Api(
     35, 1, "topics:[name:string partitions:[int32]]?",
     f"{DELAY} folders:[error:int16 path:string topics:[name:string partitions:["
@@ -326,10 +348,11 @@ _DESCRIBE_LOG_DIRS_1 = Api(
 
 @dataclass(frozen=True)
 class Folder:
-    """Where a broker has partitions: bytes of its disk, in all and free, and of each partition by
-    topic and number. A folder that cannot be read has none.
+    """A broker's log directory: its disk's total and free bytes, and the size of each partition.
 
-    :param comes: bytes of those that are copied there from another folder.
+    ``partitions`` is keyed by topic and partition number, and is empty for an unreadable directory.
+
+    :param comes: bytes of future replicas, which are being copied here from another log directory.
     """
 
     path: str
@@ -340,35 +363,38 @@ class Folder:
 
 
 def describe_log_dirs(old: bool = False) -> bytes:
-    """Asks which partitions lie on that broker's disks.
+    """Build a DescribeLogDirs request for all partitions of a broker.
 
-    :param old: as releases before 3.3 understand it, which then do not tell how large disks are.
+    :param old: use the version for releases before 3.3, which does not report disk sizes.
     """
     return (_DESCRIBE_LOG_DIRS_1 if old else _DESCRIBE_LOG_DIRS).frame(None)
 
 
 def folders(answer: bytes, old: bool = False) -> list[Folder]:
     api = _DESCRIBE_LOG_DIRS_1 if old else _DESCRIBE_LOG_DIRS
-    found = []
-    for item in api.read(answer)["folders"]:
-        parts = [(topic["name"], part) for topic in item["topics"] for part in topic["partitions"]]
-        there = {(name, part["number"]): part["size"] for name, part in parts if not part["future"]}
-        comes = sum(part["size"] + 1 for _, part in parts if part["future"])
-        total, free = max(0, item.get("total", 0)), max(0, item.get("usable", 0))
-        found.append(Folder(item["path"], total, free, there, comes))
-    return found
+    log_dirs = []
+    for log_dir in api.read(answer)["folders"]:
+        parts = [
+            (topic["name"], part) for topic in log_dir["topics"] for part in topic["partitions"]
+        ]
+        sizes = {(name, part["number"]): part["size"] for name, part in parts if not part["future"]}
+        incoming = sum(part["size"] + 1 for _, part in parts if part["future"])
+        total, free = max(0, log_dir.get("total", 0)), max(0, log_dir.get("usable", 0))
+        log_dirs.append(Folder(log_dir["path"], total, free, sizes, incoming))
+    return log_dirs
 
 
 def on_disk(answer: bytes, old: bool = False) -> set[str]:
-    """Topics that have partitions there."""
+    """Return the topics that have partitions in a DescribeLogDirs response."""
     return {topic for folder in folders(answer, old) for topic, _ in folder.partitions}
 
 
 @dataclass(frozen=True)
 class Replica:
-    """Who has a copy of the metadata, and when it last had all of it; -1 when that is not known.
+    """A voter or observer of the KRaft metadata log, and when it was last caught up (-1 if
+    unknown).
 
-    ``directory`` changes with its disk, so one node may be there twice for a while.
+    ``directory`` changes with the node's disk, so one node may be listed twice for a while.
     """
 
     id: int
@@ -378,11 +404,11 @@ class Replica:
 
 @dataclass(frozen=True)
 class SeenQuorum:
-    """Controllers that have a vote, the active one among them, and whoever else follows them.
+    """The state of the KRaft quorum: its leader, voters and observers.
 
-    ``min_isr`` is the `MIN_ISR` that they keep for all brokers, None when they keep none, or were
-    not asked. ``level`` is the version of their metadata, and ``newest`` the one that it could
-    have; 0 when that was not asked. ``gone`` are controllers that they count and that have left.
+    ``min_isr`` is the cluster-wide `MIN_ISR`; None if it is not set or was not requested. ``level``
+    is the current ``metadata.version`` and ``newest`` the highest possible one; 0 if not requested.
+    ``gone`` are controllers that are still registered but have left.
     """
 
     leader: int
@@ -394,14 +420,16 @@ class SeenQuorum:
     gone: Sequence[int] = ()
 
     def in_step(self, replica: Replica) -> bool:
-        """Whether it had all metadata a moment ago, by the active controller's clock."""
+        """Return whether a replica had all metadata a moment ago, by the active
+        controller's clock.
+        """
         now = max((item.caught_up_ms for item in self.voters if item.id == self.leader), default=-1)
         return replica.caught_up_ms >= 0 and now - replica.caught_up_ms < IN_STEP_MS
 
     def follows(self, node: int, votes: bool) -> bool:
-        """Whether that node had all metadata a moment ago.
+        """Return whether the node with this ID had all metadata a moment ago.
 
-        :param votes: it is a controller; one counts only once it has a vote.
+        :param votes: the node is a controller, which counts only once it is a voter.
         """
         among = self.voters if votes else self.observers
         return any(item.id == node and self.in_step(item) for item in among)
@@ -418,30 +446,36 @@ _DESCRIBE_QUORUM = Api(
 
 
 def describe_quorum() -> bytes:
-    """Asks the active controller, or a broker, who has the metadata."""
+    """Build a DescribeQuorum request for the metadata log, for the active controller or a
+    broker.
+    """
     return _DESCRIBE_QUORUM.frame([(_OF_CONTROLLERS, [(0,)])])
 
 
 def quorum(answer: bytes) -> SeenQuorum:
-    """
-    :raises FrameError: also by a controller that is not the active one.
+    """Parse a DescribeQuorum response.
+
+    :raises FrameError: also if it comes from a controller that is not the active one.
     """
     topics = _DESCRIBE_QUORUM.read(answer)["topics"]
-    found = [item for topic in topics for item in topic["partitions"]]
-    if len(found) != 1:
+    partitions = [item for topic in topics for item in topic["partitions"]]
+    if len(partitions) != 1:
         raise FrameError(
             "the response does not describe the metadata quorum (the KRaft controllers may be down)"
         )
-    if problem := refusal(found[0]):
+    if problem := refusal(partitions[0]):
         raise problem
     voters, observers = (
-        [Replica(item["id"], item["directory"], item["caught_up_ms"]) for item in found[0][kind]]
+        [
+            Replica(item["id"], item["directory"], item["caught_up_ms"])
+            for item in partitions[0][kind]
+        ]
         for kind in ("voters", "observers")
     )
-    return SeenQuorum(found[0]["leader"], voters, observers)
+    return SeenQuorum(partitions[0]["leader"], voters, observers)
 
 
-# Give and take the vote of one that follows the active controller.
+# Add a caught-up controller to the voters, and remove one.
 ADD_VOTER = Api(
     80, 0, f"cluster:string? timeout_ms:int32 id:int32 directory:uuid {_LISTENERS}",
     f"{DELAY} {ERROR}", flexible=True,
@@ -453,8 +487,8 @@ UPDATE_FEATURES = Api(
     57, 2, "timeout_ms:int32 features:[name:string level:int16 how:int8] only_tries:bool",
     f"{DELAY} {ERROR}", flexible=True,
 )  # fmt: skip
-FORGET = Api(94, 0, "id:int32", f"{DELAY} {ERROR}", flexible=True)  # a controller
-FORGETS = 33  # since these metadata, of Kafka 4.4
+FORGET = Api(94, 0, "id:int32", f"{DELAY} {ERROR}", flexible=True)
+FORGETS = 33  # the metadata.version, of Kafka 4.4, that introduced it
 DESCRIBE_CLUSTER = Api(
     60, 1, "operations:bool of:int8",
     f"{DELAY} {ERROR} of:int8 cluster:string controller:int32 "
@@ -464,8 +498,11 @@ DESCRIBE_CLUSTER = Api(
 
 
 class Acl(NamedTuple):
-    """In Kafka's own words, such as ``TOPIC``, ``orders``, ``LITERAL``, ``User:billing``, ``*`` and
-    ``READ``. What is not allowed is denied."""
+    """One Kafka ACL, in Kafka's own terms.
+
+    For example ``TOPIC``, ``orders``, ``LITERAL``, ``User:billing``, ``*`` and ``READ``. ``allows``
+    is False for a DENY ACL.
+    """
 
     kind: str
     name: str
@@ -476,7 +513,7 @@ class Acl(NamedTuple):
     allows: bool
 
 
-# By their numbers; the first is for what a later release may have.
+# Indexed by Kafka's codes. The first stands for any code that a later release adds.
 KINDS = ("UNKNOWN", "ANY", "TOPIC", "GROUP", "CLUSTER", "TRANSACTIONAL_ID", "DELEGATION_TOKEN",
          "USER")  # fmt: skip
 PATTERNS = ("UNKNOWN", "ANY", "MATCH", "LITERAL", "PREFIXED")
@@ -510,12 +547,12 @@ def acls(answer: bytes) -> list[Acl]:
 HEARTBEAT = Api(12, 0, "group:string generation:int32 member:string", "result:int16")
 HANDSHAKE = Api(17, 1, "mechanism:string", "result:int16 mechanisms:[string]")
 AUTHENTICATE = Api(36, 1, "login:bytes", f"{ERROR} login:bytes lasts_ms:int64")
-Slot = tuple[str, str]  # a user and the mechanism of one of its passwords
+Slot = tuple[str, str]  # a user name and a SCRAM mechanism
 
 
 @dataclass(frozen=True)
 class Salted:
-    """What a broker keeps of a password. Whoever has it can log in, as with the password."""
+    """A salted SCRAM password. It is as secret as the password, as it is enough to log in."""
 
     iterations: int
     salt: bytes = field(repr=False)
@@ -536,7 +573,7 @@ _ALTER_USERS = Api(
 
 
 def users(ask: Ask) -> set[Slot]:
-    """Who can log in with a password."""
+    """Fetch the user name and mechanism of every SCRAM credential."""
     return {
         (user["name"], _MECHANISMS.get(item["mechanism"], str(item["mechanism"])))
         for user in _DESCRIBE_USERS(ask, None)["users"]
@@ -545,17 +582,17 @@ def users(ask: Ask) -> set[Slot]:
 
 
 def alter_users(ask: Ask, gone: Sequence[Slot], new: Mapping[Slot, Salted]) -> None:
-    """Removes and sets passwords.
+    """Delete and set SCRAM credentials.
 
-    :raises FrameError: when a user could not be changed.
+    :raises FrameError: if a user could not be changed.
     """
     numbers = {name: number for number, name in _MECHANISMS.items()}
-    found = _ALTER_USERS(
+    response = _ALTER_USERS(
         ask,
         [(name, numbers[mechanism]) for name, mechanism in gone],
         [(name, numbers[mechanism], item.iterations, item.salt, item.password)
          for (name, mechanism), item in new.items()],
     )  # fmt: skip
-    for user in found["users"]:
+    for user in response["users"]:
         if problem := refusal(user, f" for user {user['name']}"):
             raise problem

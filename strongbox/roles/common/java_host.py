@@ -1,6 +1,7 @@
-"""What decides what lies on a host for its Java service, and the files that are made of it.
+"""The description of a Java service on one host, and the rendering of its configuration and unit.
 
-Pure: no pyinfra, no host. The key and trust stores are the tls role's; here are only their paths.
+Pure: no pyinfra, no host. The tls role owns the keystores and truststores; only their paths are
+here.
 """
 
 from __future__ import annotations
@@ -25,7 +26,9 @@ from strongbox.roles.common.settings import CommonSettings, RoleSettings
 
 
 class Store(Protocol):
-    """Where the files of a store lie; ``password`` is empty with PEM."""
+    """The paths of a keystore, its truststore and its password file; ``password`` is empty with
+    PEM.
+    """
 
     @property
     def keystore(self) -> str: ...
@@ -41,11 +44,11 @@ def store_type(store: Store) -> str:
 
 @dataclass(frozen=True)
 class Recorded:
-    """How Kafka's servers write down who uses them, as `Audit.java` does.
+    """The options of the audit log that `Audit.java` writes on Kafka's servers.
 
-    :param period_s: after which they tell how often something went on.
-    :param describes: questions too, such as for metadata.
-    :param keep_gib: the most that records take on a host.
+    :param period_s: the interval after which repeated events are reported with their count.
+    :param describes: also log requests that only describe, such as for metadata.
+    :param keep_gib: the most disk space that audit events take on a host.
     """
 
     period_s: int = 900
@@ -62,20 +65,23 @@ class Folders:
         self.base_dir, self.root = base_dir, f"{base_dir}/{self.service}"
         self.data, self.tls = f"{self.root}/data", f"{self.root}/tls"
         self.logs, self.tmp = f"{self.root}/logs", f"{self.root}/tmp"  # noqa: S108
-        self.uses = f"{self.logs}/uses"  # a file in which Kafka's servers note who uses them
-        self.audit = f"{self.root}/audit"  # where they write it down for others
+        # the file in which Kafka's servers note which principals use them
+        self.uses = f"{self.logs}/uses"
+        self.audit = f"{self.root}/audit"  # where they write the audit log
         self.config = f"/etc/strongbox/{self.service}"
 
     @property
     def records(self) -> ManagedDirectory:
-        """Of those that have some. Whoever sends them on is in the service's group."""
+        """The audit log's folder, for services that have one. Its forwarder is in the service's
+        group.
+        """
         return ManagedDirectory(self.audit, self.service, self.service, "750")
 
     def directories(self, *more: ManagedDirectory) -> list[ManagedDirectory]:
-        """Those that must be there before the stores are written."""
+        """Return the folders that must exist before the keystores are written."""
         user = self.service
-        # What the service could exchange under root's hands is its own alone. It reads its stores
-        # and cannot write them, so whoever takes it over can't make it trust others.
+        # Root works only in folders whose entries the service cannot swap. The service can read its
+        # stores but not write them, so an attacker who controls it cannot make it trust other CAs.
         return [
             *(ManagedDirectory(path, "root", user, "750")
               for path in (self.base_dir, self.root, self.tls)),
@@ -87,7 +93,9 @@ class Folders:
 
 
 def templates(folder: Path) -> Environment:
-    """A role's templates, which can include those of all units."""
+    """Return the Jinja environment for a role's templates, which can include the shared unit
+    templates.
+    """
     return Environment(
         loader=FileSystemLoader([folder, jvm.UNIT_TEMPLATES]),
         undefined=StrictUndefined,
@@ -99,7 +107,7 @@ def templates(folder: Path) -> Environment:
 
 
 def unmounted(unit: str) -> str:
-    """Shell that ends with what to do when a volume that the unit needs is not mounted."""
+    """Return shell that fails with advice because a volume that the unit needs is not mounted."""
     return (
         f'echo "$(uname -n): {unit} is not started, as a volume it needs is not mounted: '
         'run deploys/unlock.py, or deploys/site.py when it is new" >&2; exit 1'
@@ -108,11 +116,11 @@ def unmounted(unit: str) -> str:
 
 @dataclass(frozen=True)
 class UnitGuard:
-    """What keeps a unit from running beside its volumes.
+    """The conditions that keep a unit from starting without its encrypted volumes.
 
     :param mounts: mount points without which the unit stays inactive.
-    :param command: fails, and says why, when a folder does not lie on an encrypted device; run as
-        root before each start.
+    :param command: run as root before each start; fails, and says why, if a folder is not on an
+        encrypted device.
     """
 
     mounts: tuple[str, ...] = ()
@@ -120,9 +128,9 @@ class UnitGuard:
 
 
 class ServiceSettings(RoleSettings):
-    """Those of a service, with what every one has in the same words."""
+    """The settings that every Java service has: its archive and its JVM options."""
 
-    unit: ClassVar[str]  # of systemd; the account has the same name
+    unit: ClassVar[str]  # the systemd unit; the account has the same name
 
     archive: Annotated[str, AfterValidator(check_source)] = Field(
         description="Kafka archive to install, which selects the version: a path on the "
@@ -144,10 +152,11 @@ class ServiceSettings(RoleSettings):
 
 @dataclass(frozen=True, kw_only=True)
 class JavaHost(ABC):
-    """
-    :param settings: the service's own.
+    """Everything needed to render a Java service's files for one host.
+
+    :param settings: the service's own settings.
     :param software: the unpacked archive, with ``libs/`` in it.
-    :param metrics: file that the process writes its own to; empty for none.
+    :param metrics: the file to which the process writes its metrics; empty for none.
     """
 
     folders: ClassVar[type[Folders]]
@@ -160,7 +169,7 @@ class JavaHost(ABC):
     recorded: Recorded = Recorded()
 
     def __str__(self) -> str:
-        """As pyinfra prints it, when it tells what it asks."""
+        """Return the host name, which pyinfra prints among the arguments of a fact."""
         return self.common.hostname
 
     @property
@@ -169,33 +178,40 @@ class JavaHost(ABC):
 
     @property
     def written(self) -> Sequence[str]:
-        """Folders that the service writes to."""
+        """The folders that the service writes to."""
         return self.layout.data, self.layout.logs, self.layout.tmp
 
     @property
     @abstractmethod
     def store_files(self) -> Sequence[str]:
-        """Those of key and trust stores that the process has to take over when they change, in the
-        order of their names."""
+        """The keystore and truststore files that the process must reload when they change, sorted
+        by name.
+        """
 
 
 def stores_digest_command(host: JavaHost) -> str:
-    """Shell command that prints one SHA-256 over `JavaHost.store_files`, and what is missing."""
+    """Return a shell command that prints one SHA-256 over `JavaHost.store_files`.
+
+    A missing file changes the digest.
+    """
     return f"sha256sum {' '.join(host.store_files)} 2>&1 | sha256sum | cut -c1-64"
 
 
 @dataclass(frozen=True)
 class Rendered:
-    """:param words: what the templates use beside the host's own."""
+    """Renders the configuration files and systemd unit of a service for one host.
+
+    :param words: template variables in addition to the host's own fields.
+    """
 
     host: JavaHost
     templates: Environment
     words: Mapping[str, Any]
 
     def text(self, template: str, **more: Any) -> bytes:
-        words = {**vars(self.host), "host": self.host, "layout": self.host.layout}
-        words |= {**self.words, **more}
-        return self.templates.get_template(f"{template}.j2").render(words).encode()
+        variables = {**vars(self.host), "host": self.host, "layout": self.host.layout}
+        variables |= {**self.words, **more}
+        return self.templates.get_template(f"{template}.j2").render(variables).encode()
 
     def of_config(self, *names: str) -> list[ManagedFile]:
         layout = self.host.layout
@@ -205,17 +221,19 @@ class Rendered:
         ]
 
     def service(self, *files: ManagedFile) -> tuple[list[ManagedFile], dict[str, str]]:
-        """Configuration and unit, and what the running process has to have recorded at its start:
-        otherwise it must restart. Beside this it records a digest of its stores.
+        """Return the files with the service's unit added, and the digests that a current process
+        has recorded.
 
-        The unit is the last: what it records must not be newer than what the process reads.
+        A process that recorded other digests at its start must restart. It also records a digest of
+        its stores. The unit is written last, so that what it records is never newer than what the
+        process reads.
 
-        :param files: those whose change needs a restart.
+        :param files: the files whose change needs a restart.
         """
         name = self.host.layout.service
-        # The unit is hashed twice: as a file, and as what systemd has loaded, which is another
-        # while daemon-reload is due. A digest can't contain itself, so this one is of the unit
-        # without it.
+        # The unit is hashed twice: as a file, and as systemd has loaded it, which differs until
+        # daemon-reload. A digest cannot contain itself, so the loaded unit is hashed without the
+        # command that records it.
         loaded = f"unit {sha256(self.text(f'{name}.service', record='')).hexdigest()}"
         path = f"/etc/systemd/system/{name}.service"
         recorded = f"/run/strongbox-{name}/started-with"
@@ -227,7 +245,7 @@ class Rendered:
         )
         # systemd would take $( for one of its own variables.
         unit = self.text(f"{name}.service", record=record.replace("$", "$$"))
-        found = [*files, ManagedFile(path, unit, "root", "root", "644")]
-        text = f"{loaded}\n" + "".join(f"{file.sha256}  {file.path}\n" for file in found)
+        all_files = [*files, ManagedFile(path, unit, "root", "root", "644")]
+        text = f"{loaded}\n" + "".join(f"{file.sha256}  {file.path}\n" for file in all_files)
         digest = sha256(text.encode()).hexdigest()
-        return found, {"config": digest, **self.host.log.started_with}
+        return all_files, {"config": digest, **self.host.log.started_with}

@@ -1,7 +1,8 @@
-"""What every Java service has: heap size, more options for the JVM, and a sandbox.
+"""Validates the heap size and extra JVM options of Java services, and locates their shared
+templates.
 
-Options are refused when they open a port, write memory to disk, change TLS behind the
-configuration, or would have to be repeated by the service.
+Options are refused if they open a port, write memory to disk, change TLS behind the configuration,
+or duplicate what the service's unit sets.
 """
 
 from __future__ import annotations
@@ -10,7 +11,7 @@ import re
 from collections.abc import Callable, Sequence
 from pathlib import Path
 
-#: Folder of what the units of all Java services have in common.
+#: The template fragments that the units of all Java services share.
 UNIT_TEMPLATES = Path(__file__).parent / "templates"
 
 _HEAP = re.compile(r"([1-9][0-9]*)([mg])")
@@ -47,21 +48,21 @@ _REFUSED = (
 
 
 def listens_command(port: int) -> str:
-    """Shell command that succeeds once a process of this host listens on that TCP port.
+    """Return a shell command that succeeds once a process of this host listens on a TCP port.
 
-    It costs next to nothing while a service starts, when a handshake takes from it what it needs.
+    Unlike a TLS handshake, it takes almost no CPU from a service that is starting.
     """
     return f"grep -qsE ':{port:04X} [0-9A-F]+:0000 0A ' /proc/net/tcp /proc/net/tcp6"
 
 
 def heap(least_mib: int) -> Callable[[str], str]:
-    """A validator of a heap size such as ``512m`` or ``2g``, of at least *least_mib*."""
+    """Return a validator for a heap size, such as ``512m`` or ``2g``, of at least *least_mib*."""
 
     def check(value: str) -> str:
-        found = _HEAP.fullmatch(value)
-        if not found:
+        match = _HEAP.fullmatch(value)
+        if not match:
             raise ValueError("must be a number followed by m or g, such as 512m")
-        size = int(found[1]) * (1024 if found[2] == "g" else 1)
+        size = int(match[1]) * (1024 if match[2] == "g" else 1)
         if not least_mib <= size <= _MOST_MIB:
             raise ValueError(f"must be between {least_mib}m and {_MOST_MIB // 1024}g")
         return value
@@ -70,7 +71,9 @@ def heap(least_mib: int) -> Callable[[str], str]:
 
 
 def options(values: Sequence[str]) -> tuple[str, ...]:
-    """A validator of more options for the JVM."""
+    """Validate extra JVM options, and raise ValueError for one that is unsafe or that strongbox
+    sets.
+    """
     for value in values:
         name = re.split(r"[=\s]", value, maxsplit=1)[0][:60]
         for pattern, reason in _REFUSED:

@@ -1,4 +1,4 @@
-"""What Kafka takes for each setting of a broker or topic that may be declared."""
+"""Validates declared broker and topic properties against Kafka's own definitions."""
 
 from __future__ import annotations
 
@@ -16,16 +16,17 @@ _BITS = {"short": 16, "int": 32, "long": 64}
 
 @dataclass(frozen=True)
 class Definition:
-    """Its type, and what it allows: single values, and ranges such as ``1..9``.
+    """The type of a Kafka property and its allowed values: single ones, and ranges such as
+    ``1..9``.
 
-    Of type ``gone`` is one that only earlier releases have; what follows says what to do.
+    The type ``gone`` marks a property that was removed; ``allowed`` then holds the advice.
     """
 
     kind: str
     allowed: tuple[str, ...]
 
     def problem(self, value: str) -> str:
-        """What it must be, when it is something else."""
+        """Return why a value is invalid for this property, or an empty string."""
         if self.kind == "gone":
             return f"was removed in Kafka 4: {' '.join(self.allowed)}"
         if self.kind == "boolean":
@@ -34,14 +35,14 @@ class Definition:
             return self._problem_of_number(value)
         if self.kind == "version":
             number = ".".join(value.split(".")[: 3 if value.startswith("0.") else 2])
-            known = any(f"{item}-".startswith(f"{number}-") for item in self.allowed)
-            return "" if known else f"must be a version of Kafka up to {self.allowed[-1]}"
-        words, several = [value.upper() if self.kind == "word" else value], "list" in self.kind
+            is_known = any(f"{item}-".startswith(f"{number}-") for item in self.allowed)
+            return "" if is_known else f"must be a version of Kafka up to {self.allowed[-1]}"
+        elements, several = [value.upper() if self.kind == "word" else value], "list" in self.kind
         if several:
-            words = [item.strip() for item in value.split(",")] if value else []
-        if self.kind == "filled-list" and not words:
+            elements = [item.strip() for item in value.split(",")] if value else []
+        if self.kind == "filled-list" and not elements:
             return "must not be empty"
-        if self.allowed and not {*words} <= {*self.allowed}:
+        if self.allowed and not {*elements} <= {*self.allowed}:
             return f"must be {'one or more' if several else 'one'} of {', '.join(self.allowed)}"
         return ""
 
@@ -73,38 +74,41 @@ def _words(allowed: str) -> str:
 
 @cache
 def definitions(of: str, release: str = "") -> dict[str, Definition]:
-    """By name, for a ``broker`` or ``topic`` of that release, or of the first that has it."""
+    """Return the property definitions of a ``broker`` or ``topic``, by name.
+
+    Without a release, each comes from the oldest supported release that has it.
+    """
     if not release:
         return {**definitions(of, RELEASES[1]), **definitions(of, RELEASES[0])}
-    found = {}
+    by_name = {}
     for line in (_TEMPLATES / f"{of}-configs-{release}.txt").read_text().splitlines():
         name, kind, *allowed = line.split()
-        found[name] = Definition(kind, tuple(allowed))
-    return found
+        by_name[name] = Definition(kind, tuple(allowed))
+    return by_name
 
 
 def problem(of: str, name: str, value: str, others: Sequence[str] = (), release: str = "") -> str:
-    """Why a broker would ignore that setting, or refuse it; empty when it does not.
+    """Return why Kafka would ignore or reject a property, or an empty string.
 
-    :param others: more names that may have been meant.
-    :param release: without one it is enough that any takes it.
+    :param others: more names to suggest for a misspelt one.
+    :param release: the release to check against; by default, any supported one may accept it.
     """
     if not release:
-        found = [problem(of, name, value, others, item) for item in RELEASES]
-        return found[0] if all(found) else ""
-    known = definitions(of, release)
-    if name not in known:
-        close = difflib.get_close_matches(name, [*known, *others], n=1, cutoff=0.6)
+        per_release = [problem(of, name, value, others, item) for item in RELEASES]
+        return per_release[0] if all(per_release) else ""
+    by_name = definitions(of, release)
+    if name not in by_name:
+        close = difflib.get_close_matches(name, [*by_name, *others], n=1, cutoff=0.6)
         hint = f"; did you mean {close[0]!r}?" if close else ""
         return f"{name[:60]!r} is not a setting of a {of}{hint}"
-    wrong = known[name].problem(value)
-    return f"{name} {wrong}" if wrong else ""
+    reason = by_name[name].problem(value)
+    return f"{name} {reason}" if reason else ""
 
 
 def refuse(name: str, refused: Iterable[tuple[str, str]]) -> None:
-    """
+    """Raise ValueError if a property's name matches one of the refused patterns.
+
     :param refused: patterns of names, each with what to do instead.
-    :raises ValueError: when one of them has that name.
     """
     for pattern, reason in refused:
         if re.fullmatch(pattern, name):
@@ -112,7 +116,7 @@ def refuse(name: str, refused: Iterable[tuple[str, str]]) -> None:
 
 
 def check_text(name: str, value: str) -> None:
-    """:raises ValueError: for what cannot stand in a file of properties as it is."""
+    """Raise ValueError for a value that cannot be written literally to a properties file."""
     if not value.isprintable() or not value.isascii() or value != value.strip():
         raise ValueError(
             f"the value of {name} has line breaks, leading or trailing whitespace, or characters "
@@ -126,7 +130,9 @@ def check_text(name: str, value: str) -> None:
 
 
 def values(value: object) -> object:
-    """Numbers and yes/no as Kafka writes them; everything else is left to the type check."""
+    """Convert a dictionary's numbers and booleans to Kafka's notation, and leave the rest to the
+    type check.
+    """
     if not isinstance(value, dict):
         return value
     return {

@@ -1,5 +1,7 @@
-"""What brokers and controllers have in common: how they read passwords, and how they find and ask
-the cluster's controllers. Pure."""
+"""Configuration and commands that brokers and controllers share. Pure.
+
+This covers password references, principal mapping, and access to ZooKeeper and the KRaft quorum.
+"""
 
 from __future__ import annotations
 
@@ -15,11 +17,11 @@ from strongbox.roles.common.java_host import JavaHost, Store, unmounted
 
 PROVIDER = "org.apache.kafka.common.config.provider.DirectoryConfigProvider"
 TLS13 = ("TLS_AES_256_GCM_SHA384", "TLS_AES_128_GCM_SHA256")
-CONTROLLER = "CONTROLLER"  # the controllers' listener, unless others have one of that name
+CONTROLLER = "CONTROLLER"  # the default name of the controllers' listener
 CONTROLLER_PRINCIPAL = "controller@cluster"
 ADMIN_PRINCIPAL = "admin@operators"
-# A certificate's name as Java prints it (RFC 2253), matched as a whole. No special character is let
-# through, so no name can hold a second part or the '@' of a super user.
+# A common name as Java prints it (RFC 2253), matched as a whole. No special character is let
+# through, so no name can hold a second RDN or the '@' of a super user.
 _NAME = "[A-Za-z0-9._-]+"
 
 _ASK, _ASK_ZOOKEEPER = (Path(__file__).parent / f"ask_{of}.py" for of in ("quorum", "zookeeper"))
@@ -27,20 +29,24 @@ _ASK_S, _FORMAT_S = 120, 300
 
 
 def reference(store: Store) -> str:
-    """To a store's password, for a properties file."""
+    """Return the config provider reference to a store's password, for a properties file."""
     path = PurePosixPath(store.password)
     return f"${{dir:{path.parent}:{path.name}}}"
 
 
 def identity(store: Store | None) -> dict[str, str]:
-    """By which a host's programs ask servers; see `roles.common.brokers`."""
+    """Return the keystore, truststore and password paths with which a host's programs connect to
+    servers.
+
+    See `roles.common.brokers`.
+    """
     return {kind: getattr(store, kind, "") for kind in ("keystore", "truststore", "password")}
 
 
 def rule(unit: str, cluster: str, principal: str) -> str:
-    """Who the owner of a certificate is, by the unit in its subject.
+    """Return the Kafka rule that maps certificates with the OU *unit* to a principal.
 
-    :param principal: with ``$1`` for the certificate's name.
+    :param principal: may have ``$1`` for the certificate's common name.
     """
     name = f"({_NAME})" if "$1" in principal else _NAME
     return f"RULE:^CN={name},OU={unit},O={cluster}$/{principal}/"
@@ -48,11 +54,11 @@ def rule(unit: str, cluster: str, principal: str) -> str:
 
 @dataclass(frozen=True)
 class Ensemble:
-    """ZooKeeper, as one of its clients reaches it that may do all that brokers may.
+    """How a client with the brokers' permissions connects to the ZooKeeper ensemble.
 
     :param servers: ``host:port`` of each.
-    :param chroot: the brokers' folder.
-    :param store: what the client shows and trusts; None for one that does not speak TLS.
+    :param chroot: the cluster's root znode.
+    :param store: the client's keystore and truststore; None without TLS.
     """
 
     servers: Sequence[str]
@@ -61,10 +67,11 @@ class Ensemble:
 
     @property
     def connect(self) -> str:
+        """The value of ``zookeeper.connect``: the servers and the chroot."""
         return ",".join(sorted(self.servers)) + self.chroot
 
     def ask_command(self, step: str) -> str:
-        """Shell command, for root; see `roles/common/ask_zookeeper.py`.
+        """Return the shell command, for root, that runs a step of `roles/common/ask_zookeeper.py`.
 
         It ends within two minutes.
         """
@@ -78,18 +85,19 @@ class Ensemble:
 
 @dataclass(frozen=True)
 class Quorum:
-    """The cluster's controllers, as one of its nodes reaches them.
+    """How one broker or controller connects to the cluster's KRaft controllers.
 
-    :param servers: ``host:port`` of each.
-    :param store: what the node shows and trusts.
-    :param node: its number.
-    :param own: which of the servers it is, if it is a controller itself.
-    :param brokers: ``host:port`` of each, by number; controllers have to spare those that run.
-    :param votes: a controller takes its vote by itself; before Kafka 4.2 it has to be given one.
-    :param voters: as ``controller.quorum.voters`` has them, where their number never changes.
-    :param listeners: their ports by name, that by which the node reaches them first.
-    :param plain: the listener without TLS, of a cluster that somebody else installed.
-    :param with_others: controllers of somebody else vote too.
+    :param servers: ``host:port`` of each controller.
+    :param store: the node's keystore and truststore.
+    :param node: its node ID.
+    :param own: its entry in *servers*, if it is a controller itself.
+    :param brokers: ``host:port`` of each broker, by ID; a controller's restart must allow for those
+        that run.
+    :param votes: a controller becomes a voter by itself; before Kafka 4.2 it must be added.
+    :param voters: the value of ``controller.quorum.voters``, for a static quorum.
+    :param listeners: the controllers' ports by listener name, the one that this node uses first.
+    :param plain: the name of the plaintext listener of an adopted cluster.
+    :param with_others: the adopted cluster's controllers are voters too.
     """
 
     servers: Sequence[str]
@@ -105,23 +113,24 @@ class Quorum:
 
     @property
     def tls(self) -> bool:
-        """Whether the node reaches them by it."""
+        """Whether this node connects to the controllers over TLS."""
         return next(iter(self.listeners)) != self.plain
 
     @property
     def encrypted(self) -> list[str]:
-        """Their listeners with TLS."""
+        """The names of the controllers' listeners that use TLS."""
         return [name for name in self.listeners if name != self.plain]
 
     @property
     def protocols(self) -> str:
+        """The controllers' entries of ``listener.security.protocol.map``."""
         return ",".join(
             f"{name}:{'PLAINTEXT' if name == self.plain else 'SSL'}" for name in self.listeners
         )
 
     @property
     def question(self) -> dict[str, Any]:
-        """What `roles/common/ask_quorum.py` is asked."""
+        """The JSON argument of `roles/common/ask_quorum.py`."""
         return {
             "node": self.node,
             "own": self.own,
@@ -133,7 +142,7 @@ class Quorum:
         }
 
     def ask_command(self, step: str) -> str:
-        """Shell command, for root, that asks them; see `roles/common/ask_quorum.py`.
+        """Return the shell command, for root, that runs a step of `roles/common/ask_quorum.py`.
 
         It ends within two minutes.
         """
@@ -146,13 +155,16 @@ class Quorum:
         alone: bool = False,
         ensemble: Ensemble | None = None,
     ) -> str:
-        """Shell command, for root, that makes the node's empty folders Kafka's; others stay as they
-        are, so a run that was killed is finished by the next.
+        """Return the shell command, for root, that formats the node's storage with Kafka's
+        StorageTool.
 
-        :param properties: path of the node's configuration.
-        :param alone: it is the first controller of a new cluster, and has the only vote. Any other
-            node gets the cluster's id from the controllers that serve.
-        :param ensemble: has the id of a cluster that gets its first controller.
+        Formatted folders are left alone, so the next run finishes a killed one.
+
+        :param properties: the path of the node's configuration.
+        :param alone: it is the first controller of a new cluster, and the only voter. Any other
+            node gets the cluster ID from the running controllers.
+        :param ensemble: the source of the cluster ID, when a ZooKeeper cluster gets its first
+            controller.
         """
         user, folder = host.layout.service, host.layout.tmp
         tool = (

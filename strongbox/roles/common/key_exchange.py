@@ -26,9 +26,11 @@ _HELP = "see `strongbox help key-exchange`"
 
 @dataclass(frozen=True)
 class Peer:
-    """A host. Listeners are identified by the names of their keystores, as in `Process`.
+    """A host's declared and observed key exchange, as a TLS server and as a client.
 
-    :param java: path of its launcher.
+    Listeners are identified by the names of their keystores, as in `Process`.
+
+    :param java: the path of its Java launcher.
     :param serves: its listeners, each with the setting for its key exchange.
     :param hybrid: those of them that are declared hybrid.
     :param uses: the listeners that its service connects to.
@@ -49,7 +51,8 @@ class Peer:
 
 @dataclass(frozen=True)
 class Listeners:
-    """The cluster's listeners by state, each with its setting.
+    """The cluster's hybrid listeners, grouped by how far they enforce it, each with its setting's
+    key.
 
     :param declared: declared hybrid.
     :param enforced: hybrid-only in at least one running process.
@@ -71,12 +74,16 @@ class Listeners:
         def open_in(some: Iterable[Peer]) -> set[str]:
             return {name for peer in some for name in {*peer.serves} - {*peer.process.requires}}
 
-        def named(names: Collection[str]) -> dict[str, str]:
+        def with_settings(names: Collection[str]) -> dict[str, str]:
             return {name: key for name, key in settings.items() if name in names}
 
-        tightened = declared & open_in(it for it in peers if it.process.running and it.in_run)
+        tightened = declared & open_in(
+            candidate for candidate in peers if candidate.process.running and candidate.in_run
+        )
         complete = enforced - open_in(peer for peer in peers if peer.process.offers)
-        return cls(named(declared), named(enforced), named(tightened), complete)
+        return cls(
+            with_settings(declared), with_settings(enforced), with_settings(tightened), complete
+        )
 
 
 def problems(peers: Mapping[str, Peer]) -> list[str]:
@@ -90,6 +97,7 @@ def problems(peers: Mapping[str, Peer]) -> list[str]:
 
 
 def problems_of(peer: Peer, listeners: Listeners) -> Iterator[str]:
+    """Yield the reasons why hybrid-only listeners would lock this host out."""
     if lacking := _lacking_tools(peer) if listeners.declared else "":
         yield (
             f"{lacking} no hybrid key exchange, so health checks and verify.py could not connect "

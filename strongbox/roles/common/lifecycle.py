@@ -1,7 +1,6 @@
-"""The life of a service that runs on several hosts: all start, then one after the other gets what
-is new.
+"""Starts a clustered service, gives it a rolling restart, and has it load new certificates.
 
-A role says in its `Lifecycle` what is its own. `turns` says who is next.
+A role describes its service in a `Lifecycle`. `turns` decides the order of hosts.
 """
 
 from __future__ import annotations
@@ -57,16 +56,17 @@ Why = TypeVar("Why")
 Next = TypeVar("Next", bound=Phase)
 Differs = Callable[[str, float], str]
 OfHost = Callable[[str], bool]
-# It does so when it is told to, or at once by itself; a busy one may be slow to show it.
+# A service reloads its stores on request, or at once by itself, but a busy one may be slow to show
+# it.
 TAKES_OVER_S = 30.0
 SETTLES_S = 30.0
 _HOSTS = {"brokers": "hosts", "ensemble": "hosts", "controllers": "hosts"}
 
 
 def turn_by_turn(turns: Iterable[T], reached: Callable[[T], str]) -> Iterator[T]:
-    """Called by every host: each turn ends when all hosts have come that far.
+    """Yield each turn, and wait for all hosts after it. Every host must call this.
 
-    :param reached: what is so then, for the message to those that wait.
+    :param reached: describes the state after a turn, for the barrier's label.
     """
     for turn in host.loop(turns):  # type: ignore[no-untyped-call]
         yield turn
@@ -78,22 +78,26 @@ def patiently(
     patience_s: float | None = None,
     condition: str = "the other nodes to be in sync",
 ) -> Why:
-    """Poll until there is no problem, or for that time (by default 30 s); return the last answer.
+    """Poll until *problem* returns nothing or the time is up (by default 30 s); return its last
+    result.
 
     Servers do not all learn at the same moment that another one is in sync again.
 
-    :param condition: what the operator is told that the run is waiting for.
+    :param condition: what the run is waiting for, as shown to the operator.
     """
-    ends = time.monotonic() + (SETTLES_S if patience_s is None else patience_s)
+    deadline = time.monotonic() + (SETTLES_S if patience_s is None else patience_s)
     with waiting_for(condition):
-        while (why := problem()) and time.monotonic() < ends:
+        while (why := problem()) and time.monotonic() < deadline:
             gevent.sleep(1)
     return why
 
 
 def waits_or_starts(seen: Service, outdated: bool) -> Start:
-    """Of a service that has no more to tell than whether it answers. When a restart is due, one
-    that does not answer is left for its turn."""
+    """Decide whether to start a service, wait for it, or do nothing, from whether it runs and
+    responds.
+
+    An unresponsive service that needs a restart is left for its turn in the rolling restart.
+    """
     if seen.silent and not outdated:
         return Start.WAIT
     return Start.NOTHING if seen.running and seen.enabled else Start.START
@@ -101,11 +105,11 @@ def waits_or_starts(seen: Service, outdated: bool) -> Start:
 
 @dataclass(frozen=True)
 class Batching(Generic[Node]):
-    """What a service provides so that several of its hosts can restart at once.
+    """The functions that a service provides so that several of its hosts can restart at once.
 
-    :param most: the largest batch that the settings allow.
-    :param placement: where replicas are now, or None if that is unknown.
-    :param refuses: why these hosts cannot be stopped together now, or an empty string.
+    :param most: returns the largest batch that the settings allow.
+    :param placement: returns where replicas are now, or None if that is unknown.
+    :param refuses: returns why these hosts cannot be stopped together now, or an empty string.
     """
 
     most: Callable[[Mapping[str, Node]], int]
@@ -115,21 +119,26 @@ class Batching(Generic[Node]):
 
 @dataclass(frozen=True)
 class Lifecycle(Generic[Node, Seen]):
-    """What is a service's own, and what is the same for each. ``hosts`` are all that have it, by
-    name; a method that gets them and returns nothing is called by every host of the run.
+    """Configures, starts and restarts one clustered service, using the functions that its role
+    provides.
 
-    :param title: as the operator reads it.
-    :param wanted: folders, configuration and unit.
-    :param question: what a host tells of it.
-    :param ready: shell command that succeeds once it serves.
-    :param to_start: what it needs so that it serves; also told whether it is outdated.
-    :param refuses: why the others cannot do without that host's now, if they cannot.
-    :param leader: the host whose restart moves that role, None when there is none or not known.
-    :param renews: it says which stores it uses, and needs no restart for others.
-    :param prepare: makes one without data ready to start, after the others or as one of the first.
-    :param without_data: the hosts that start after the others, for the operation's name.
-    :param fills: what takes the room on that host's disks, and what to do about it.
-    :param overfills: why that host's disks would be full before it is in step, if so.
+    ``hosts`` are all hosts of the service, by name. A method that takes them and returns nothing
+    must be called by every host of the run.
+
+    :param title: the service's name in output.
+    :param wanted: returns its folders, configuration and unit.
+    :param question: returns the query for its state on a host.
+    :param ready: returns a shell command that succeeds once it serves.
+    :param to_start: decides how to get it serving, from its state and whether it is outdated.
+    :param refuses: the health check: returns why the named host cannot be stopped now, if so.
+    :param leader: returns the host whose restart causes an election; None if there is none, or it
+        is unknown.
+    :param renews: it reloads its stores without a restart, and reports which ones it uses.
+    :param prepare: readies a node without data for its start, after the others or as one of the
+        first.
+    :param without_data: describes the hosts that start after the others, for the operation's name.
+    :param fills: returns what takes up a host's disks, and what to do about it.
+    :param overfills: returns why a host's disks would fill up before it is in sync, if so.
     :param batching: None for a service whose hosts always restart one at a time.
     """
 
@@ -150,33 +159,45 @@ class Lifecycle(Generic[Node, Seen]):
 
     @formerly(**_HOSTS, broker="name", member="name")
     def observe(self, name: str, hosts: Mapping[str, Node], now: bool = False) -> Seen:
-        """A host's state since the last change, or *now*, whichever host this runs for."""
-        look = ask if now else recall
-        return known(look(self.question(hosts[name]), name), f"{self.title}'s state on {name}")
+        """Return the service's state on the named host, from the cache unless *now* is set."""
+        fetch = ask if now else recall
+        return known(fetch(self.question(hosts[name]), name), f"{self.title}'s state on {name}")
 
     def settled(self, node: Node, due: Callable[[Seen], bool]) -> Seen:
-        """The present host's state; read again when it is a reason to change it."""
+        """Return the service's state on the current host, read again if the cached one calls for a
+        change.
+        """
         return settled(self.question(node), f"{self.title}'s state on {host.name}", due)
 
     def outdated(self, seen: Seen, node: Node) -> bool:
-        """Whether it runs with another configuration than the declared one, and must restart."""
+        """Return whether the service is running with a configuration other than the
+        declared one.
+        """
         return seen.running and seen.configuration != self.started_with(node)
 
     def is_former(self, seen: Seen, node: Node) -> bool:
-        """Whether it would need a restart for new stores: a release before this started it, or it
-        has other listeners than are declared."""
+        """Return whether a service that normally reloads its stores would need a restart for new
+        ones.
+
+        That is so if an earlier release started it, or its listeners differ from the declared ones.
+        """
         renews = RENEWED in seen.started_with and seen.uses_stores
         return self.renews and self.outdated(seen, node) and not renews
 
     @formerly(**_HOSTS)
     def gate(self, name: str, hosts: Mapping[str, Node]) -> None:
-        """:raises OperationError: when the others cannot do without that host's."""
+        """Wait until the health check allows the service on a host to stop.
+
+        :raises OperationError: if the other nodes still cannot do without it after 30 seconds.
+        """
         condition = f"the other nodes to be in sync before {self.title} is stopped"
         if why := patiently(lambda: self.refuses(name, hosts), condition=condition):
             raise OperationError(str(why))
 
     def come_up(self, node: Node, verb: str) -> Commands:
-        """Starts or restarts it (*verb*) and waits until it serves."""
+        """Return the commands that start or restart the service (*verb*) and wait until
+        it serves.
+        """
         return start_commands(
             node.layout.service,
             verb,
@@ -188,36 +209,36 @@ class Lifecycle(Generic[Node, Seen]):
     def look(
         self, hosts: Mapping[str, Node], closed: OfHost = lambda _: False
     ) -> Mapping[str, Seen]:
-        """Every host's state, as it was when the run was planned.
+        """Return the service's state on every host, as it was when the run was planned.
 
-        :param closed: whether that host's volumes were closed then. What lies on them could not be
-            seen; they were not made for nothing, so it counts as data.
+        :param closed: says whether a host's volumes were locked then. Their content was unknown, so
+            they count as holding data.
         """
         if host.name in hosts:
-            # Each host reads its own at the same time as the others; then one puts them together.
+            # All hosts read their own state in parallel; then one of them collects the results.
             self.observe(host.name, hosts)
-        seen = once(
+        states = once(
             f"{self.title} everywhere",
             lambda: {name: self.observe(name, hosts) for name in sorted(hosts)},
         )
         return {
             name: replace(item, has_data=item.has_data or closed(name))
-            for name, item in seen.items()
+            for name, item in states.items()
         }
 
     def nearly_full(self, name: str, hosts: Mapping[str, Node]) -> list[str]:
-        """A line for each volume of its data on that host that has little room left."""
+        """Return a line for each nearly full data volume of a host."""
         full = self.observe(name, hosts).full
         about = self.fills(name, hosts) if full else ""
         return [f"{mount} is {used}% full{about}" for mount, used in full.items()]
 
     @formerly(**_HOSTS)
     def have_data(self, hosts: Mapping[str, Node]) -> bool:
-        """Whether any host has data, as it was when the run was planned."""
+        """Return whether any host had data when the run was planned."""
         return any(item.has_data for item in self.look(hosts).values())
 
     def configure(self, node: Node) -> None:
-        """Configuration and unit of one host; what runs goes on as it is."""
+        """Write the service's configuration and unit on one host, without restarting it."""
         managed_paths(
             name=f"{self.title}: configuration and unit",
             wanted=self.wanted(node),
@@ -231,10 +252,10 @@ class Lifecycle(Generic[Node, Seen]):
         closed: OfHost,
         askable: OfHost = lambda _: True,
     ) -> None:
-        """Starts what is down.
+        """Start the service on every host where it is stopped.
 
-        :param later: hosts without data, which start when the others serve.
-        :param askable: whether that host's service would accept the stores that are there.
+        :param later: hosts without data, which start once the others serve.
+        :param askable: says whether a host's service would accept the stores that are on its disk.
         """
         for line in self.nearly_full(host.name, hosts) if host.name in hosts else ():
             host.log(line, logger.warning)
@@ -252,25 +273,27 @@ class Lifecycle(Generic[Node, Seen]):
                 )
 
     def start_here(self, hosts: Mapping[str, Node]) -> None:
-        """Starts the present host's when it is down, and waits until it serves."""
+        """Start the service on the current host if it is stopped, and wait until it serves."""
         start(name=f"{self.title}: start stopped nodes", service=self, hosts=hosts)
 
     def roll(
         self, hosts: Mapping[str, Node], stores_due: OfHost, differs: Differs = lambda *_: ""
     ) -> None:
-        """Each that is outdated restarts, one at a time, the leader last.
+        """Restart each outdated host, the leader last, then have all hosts load new certificates.
 
-        One that systemd is starting has a turn too: it may come up with the former settings.
+        Hosts restart one at a time, or in batches. One that systemd is starting gets a turn too, as
+        it may come up with the former settings.
 
-        :param stores_due: whether this run writes new stores on the host of that name.
-        :param differs: what the ports of a host show that is not on disk, after some patience;
-            asked of a service that does not say itself which stores it uses.
+        :param stores_due: says whether this run writes new stores on the named host.
+        :param differs: returns how the certificates on a host's ports differ from those on disk,
+            after waiting for some time. Used for a service that does not report which stores it
+            uses.
         """
-        seen = self.look(hosts)
+        states = self.look(hosts)
         outdated = [
             name
             for name in filter(in_run, hosts)
-            if self.outdated(seen[name], hosts[name]) or seen[name].under_way
+            if self.outdated(states[name], hosts[name]) or states[name].under_way
         ]
         rounds = self.rounds(hosts, outdated, "restart")
         turns = rounds.steps if rounds else range(len(outdated))
@@ -323,8 +346,10 @@ class Lifecycle(Generic[Node, Seen]):
                 "not be read"
             )
             return None
-        seen = self.look(hosts)
-        servers = [Server(name, serves=seen[name].running and not seen[name].silent) for name in of]
+        states = self.look(hosts)
+        servers = [
+            Server(name, serves=states[name].running and not states[name].silent) for name in of
+        ]
 
         def refuses(batch: Sequence[str]) -> str:
             condition = f"the other nodes to be in sync before {self.title} is stopped"
@@ -334,28 +359,34 @@ class Lifecycle(Generic[Node, Seen]):
         return rounds if len(rounds.planned) < len(of) else None
 
     def order(self, hosts: Mapping[str, Node], of: Collection[str]) -> list[str]:
-        """These in their turns, as far as that is known now."""
+        """Return the hosts *of* in the order of their turns, as far as that is known now."""
         return [self.next(hosts, of, turn) for turn in range(len(of))]
 
     def next(self, hosts: Mapping[str, Node], of: Collection[str], turn: int) -> str:
-        """Who of these has that turn. All hosts get the same answer, and once the run is carried
-        out a new one, as who leads may have moved."""
+        """Return which of the hosts *of* has this turn. Every host that asks gets the same result.
 
-        def find() -> str:
-            left = {*of} - {self.next(hosts, of, before) for before in range(turn)}
-            seen = {
-                name: self.observe(name, hosts) if it.under_way and name in left else it
-                for name, it in self.look(hosts).items()
+        It is computed once for the plan and again during execution, as the leader may have moved.
+        """
+
+        def choose_host() -> str:
+            remaining = {*of} - {self.next(hosts, of, before) for before in range(turn)}
+            states = {
+                name: self.observe(name, hosts)
+                if status.under_way and name in remaining
+                else status
+                for name, status in self.look(hosts).items()
             }
-            serving = {name for name, it in seen.items() if it.running and not it.silent}
-            leader = self.leader(hosts) if len(left) > 1 else None
+            serving = {
+                name for name, status in states.items() if status.running and not status.silent
+            }
+            leader = self.leader(hosts) if len(remaining) > 1 else None
             (name,) = next_turn(
-                Server(name, serves=name in serving, leads=name == leader) for name in left
+                Server(name, serves=name in serving, leads=name == leader) for name in remaining
             )
             return name
 
-        whom = ", ".join(sorted(of))
-        return once(f"{self.title}: turn {turn} of {whom}, {state.is_executing}", find)
+        host_list = ", ".join(sorted(of))
+        return once(f"{self.title}: turn {turn} of {host_list}, {state.is_executing}", choose_host)
 
     @formerly("self", "hosts", "stores_due", "differs", "comes_again", **_HOSTS)
     def take_over(
@@ -364,7 +395,9 @@ class Lifecycle(Generic[Node, Seen]):
         stores_due: OfHost,
         differs: Differs = lambda *_: "",
     ) -> None:
-        """Each uses the stores on disk, one after the other where that may take restarts."""
+        """Have every host's service load the stores on disk; one at a time if that may need
+        restarts.
+        """
         together = [sorted(hosts)] * bool(hosts)
         turns = together if self.renews else [[name] for name in self.order(hosts, hosts)]
         for names in turn_by_turn(turns, lambda names: f"{self.title} on {', '.join(names)}"):
@@ -375,6 +408,7 @@ class Lifecycle(Generic[Node, Seen]):
     def use_stores(
         self, hosts: Mapping[str, Node], stores_due: OfHost, differs: Differs = lambda *_: ""
     ) -> None:
+        """Have the service on the current host load the keystores and truststores on disk."""
         if host.name in hosts:
             take_over_stores(
                 name=f"{self.title}: load new certificates",
@@ -386,7 +420,9 @@ class Lifecycle(Generic[Node, Seen]):
 
     @formerly(**_HOSTS)
     def restart_all(self, hosts: Mapping[str, Node]) -> None:
-        """All at the same time, as nobody accepts anybody."""
+        """Restart all hosts at once, without a health check. For when the nodes no longer trust
+        each other.
+        """
         if host.name in hosts:
             restart_at_once(name=f"{self.title}: restart", service=self, node=hosts[host.name])
         barrier(name=f"wait for all hosts: {self.title} is ready", label=f"{self.title} is ready")
@@ -404,24 +440,24 @@ def start(
     after_others: bool = False,
     was_closed: bool = False,
 ) -> Commands:
-    """
-    Starts this host's service when it is down, and waits until it serves.
+    """Start this host's service if it is stopped, and wait until it serves.
 
-    One that runs and does not serve is waited for too: an earlier run may have been killed while
-    it waited, or have given up.
+    A service that runs but does not serve is waited for too: an earlier run may have been killed
+    while it waited, or have given up.
 
     + askable: it would accept the stores that the host had before this run
     + after_others: its data folder is empty, and those of others are not
-    + was_closed: its volumes were closed when the run was planned, and were taken to hold data
+    + was_closed: its volumes were locked when the run was planned, and were assumed to hold data
     """
     node = hosts[host.name]
 
-    def needs(seen: Seen) -> Start:
+    def choose_action(seen: Seen) -> Start:
         return service.to_start(seen, service.outdated(seen, node))
 
-    seen = service.settled(node, lambda seen: needs(seen) is not Start.NOTHING)
-    step = needs(seen)
-    # While the run is only planned, the stores to ask with may be missing; they are written first.
+    seen = service.settled(node, lambda seen: choose_action(seen) is not Start.NOTHING)
+    step = choose_action(seen)
+    # During planning, the stores needed to query it may be missing; they are written before this
+    # step.
     unknown = step is Start.WAIT and not (askable and seen.askable) and not state.is_executing
     if step is Start.NOTHING or unknown:
         host.noop(f"{service.title} is running")
@@ -445,13 +481,12 @@ def restart(
     of: Collection[str] = (),
     turn: int = 0,
 ) -> Commands:
-    """
-    Restarts this host's service when it runs with another configuration than the one declared.
+    """Restart this host's service if it runs with a configuration other than the declared one.
 
-    Refuses, before anything is stopped, when the others cannot spare it.
+    Refuses, before anything is stopped, if the health check fails.
 
-    + of: those that are outdated, or may become so; only one of them has its turn
-    + turn: how many of them had theirs before
+    + of: the hosts that are outdated, or may become so; only one of them has this turn
+    + turn: how many of them have had their turn
     """
     if of and service.next(hosts, of, turn) != host.name:
         host.noop("another host restarts in this step")
@@ -463,12 +498,11 @@ def restart(
 def restart_in_batch(
     service: Lifecycle[Node, Seen], hosts: Mapping[str, Node], rounds: Rounds, step: int
 ) -> Commands:
-    """
-    Restarts this host's service, if it is outdated, together with the others of its batch.
+    """Restart this host's service, if it is outdated, together with the others of its batch.
 
-    Refuses, before anything is stopped, if the cluster cannot spare the whole batch.
+    Refuses, before anything is stopped, if the cluster cannot do without the whole batch.
 
-    + step: of the rounds
+    + step: the index of the batch in *rounds*
     """
     if host.name not in rounds.batch(step):
         host.noop("other hosts restart in this step")
@@ -485,10 +519,10 @@ def _restart(
     node = hosts[host.name]
     seen = service.settled(node, lambda seen: service.outdated(seen, node))
     if not service.outdated(seen, node):
-        # One that keeps crashing may have done so again since it was left for its turn. One that
-        # somebody has stopped meanwhile stays down.
-        may_come = has_turn and state.is_executing and (seen.running or seen.under_way)
-        step = service.to_start(seen, False) if may_come else Start.NOTHING
+        # A service in a crash loop may have crashed again since it was left for its turn. One that
+        # was stopped on purpose meanwhile stays down.
+        may_start = has_turn and state.is_executing and (seen.running or seen.under_way)
+        step = service.to_start(seen, False) if may_start else Start.NOTHING
         if step is Start.NOTHING:
             host.noop(f"{service.title} runs with the declared configuration")
         else:
@@ -498,7 +532,7 @@ def _restart(
     if not state.is_executing and service.to_start(seen, True) is Start.RESTART:
         host.noop(f"{service.title} was already restarted, because it was not ready")
         return
-    # While the run is only planned, others may be down that are started before this one's turn.
+    # During planning, other nodes may be down that are started before this turn.
     if state.is_executing:
         gate()
     changing("its configuration changed")
@@ -507,7 +541,9 @@ def _restart(
 
 @operation()
 def restart_at_once(service: Lifecycle[Node, Seen], node: Node) -> Commands:
-    """Restarts this host's service whatever the others do, for when nobody accepts anybody."""
+    """Restart this host's service without a health check. For when the nodes no longer trust each
+    other.
+    """
     changing(f"restart {service.title}")
     yield from service.come_up(node, "restart")
 
@@ -520,11 +556,10 @@ def take_over_stores(
     stores_change: bool,
     differs: Differs,
 ) -> Commands:
-    """
-    Waits until this host's service uses the key and truststores on disk.
+    """Wait until this host's service uses the keystores and truststores on disk.
 
-    Kafka says whether it does, or why not. Of ZooKeeper only its ports tell: a server that does not
-    is restarted, if the others can spare it.
+    Kafka reports whether it does, or why not. For ZooKeeper only the ports show it: a server that
+    presents old certificates is restarted, if the health check allows.
 
     + stores_change: this run writes new stores on this host
     """
@@ -532,7 +567,7 @@ def take_over_stores(
     seen = service.settled(node, lambda seen: not seen.uses_stores)
     due = not seen.uses_stores
     if not state.is_executing:
-        # A restart, which comes before this, takes them over too.
+        # A restart, which comes before this step, loads them too.
         due = (due or stores_change) and not service.outdated(seen, node)
     if not seen.running or not due:
         if state.is_executing and seen.silent:
@@ -544,7 +579,7 @@ def take_over_stores(
         return
     changing(f"wait until {service.title} has loaded the new certificates")
     unit, digest = node.layout.service, stores_digest_command(node)
-    # One that is still starting reads them itself in the end; a restart has it begin again.
+    # A service that is still starting loads them by itself; a restart would make it begin again.
     patience_s = node.settings.start_timeout_s if seen.silent else TAKES_OVER_S
     if service.renews:
         yield renewed_command(unit, digest, patience_s)
@@ -552,17 +587,17 @@ def take_over_stores(
             _begin, wait = service.come_up(node, "start")
             yield wait
         return
-    yield StringCommand(":")  # what follows is not for the plan
+    yield StringCommand(":")  # planning stops here; the rest runs only during execution
     with waiting_for(f"{unit} to load the new certificates"):
         why = differs(host.name, patience_s)
     if why:
         service.gate(host.name, hosts)
-        told = f"restarting {service.title}, because it did not load its new certificates: {why}"
-        host.log(told, logger.warning)
+        warning = f"restarting {service.title}, because it did not load its new certificates: {why}"
+        host.log(warning, logger.warning)
         yield from service.come_up(node, "restart")
         why = differs(host.name, TAKES_OVER_S)
     if why:
-        # Its start has written down that it uses them; the next run shall look again.
+        # Its start recorded that it uses the stores. Clear that, so that the next run checks again.
         yield record_stores_command(unit, ":")
         raise OperationError(
             f"{host.name}: {why}, even after a restart: check the logs in {node.layout.logs} and "
@@ -572,29 +607,29 @@ def take_over_stores(
 
 
 def next_phase(find: Callable[[], Next | str]) -> Next:
-    """Where this run brings a cluster that changes in several; the same for every host.
+    """Return the phase of a migration or takeover that this run will reach, the same for every
+    host.
 
-    :param find: gives the phase, or why there is none.
-    :raises OperationError: when there is none, or not yet.
+    :param find: returns the phase, or the reason why there is none.
+    :raises OperationError: if there is no next phase, or not yet.
     """
 
-    def told() -> Next:
+    def decide_and_log() -> Next:
         goal = find()
         if isinstance(goal, str):
             raise OperationError(f"{goal}. Nothing was changed")
         logger.info(f"after this run: {goal.meaning}")
         return goal
 
-    return once("next phase", told)
+    return once("next phase", decide_and_log)
 
 
 @operation()
 def complete(problem: Callable[[], str], timeout_s: float) -> Commands:
-    """
-    Waits until the phase of its migration that the cluster has come to is complete.
+    """Wait until the current phase of the cluster's migration is complete.
 
-    + problem: what is missing, empty when nothing is
-    + timeout_s: for how long it may take
+    + problem: returns what is still missing, or an empty string
+    + timeout_s: how long to wait
     """
     if state.is_executing and (why := patiently(problem, timeout_s, "the phase to be complete")):
         raise OperationError(f"{why}. Run again, or roll back: --data migrate_rollback=True")

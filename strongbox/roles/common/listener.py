@@ -1,25 +1,24 @@
-"""A port of a service, as its role, whoever asks for certificates and a verification know it."""
+"""Describes a service's TLS port, for its role, for certificate requests and for checks."""
 
 from __future__ import annotations
 
 from dataclasses import dataclass
 
-LOGIN = "kafka-login"  # a protocol
+LOGIN = "kafka-login"  # a value of `Listener.protocol`
 
 
 @dataclass(frozen=True)
 class Listener:
-    """A port that is meant to be open, and what it must demand.
+    """A port that is meant to be open, and the TLS requirements that it must enforce.
 
-    :param protocol: ``kafka``, `LOGIN` where users log in to it, ``zookeeper``, ``quorum`` or
-        ``https``.
-    :param authority: whose certificates it has and trusts.
-    :param name: as its users know it.
-    :param protocols: versions of TLS that it may speak, such as ``TLSv1.3``.
-    :param certificate: whoever connects must have one.
-    :param for_peers: they show the same certificate as the port does.
+    :param protocol: ``kafka``, `LOGIN` for Kafka with SASL, ``zookeeper``, ``quorum`` or ``https``.
+    :param authority: the CA whose certificates it presents and trusts.
+    :param name: the name that its users know.
+    :param protocols: the TLS versions that it may accept, such as ``TLSv1.3``.
+    :param certificate: it requires a client certificate.
+    :param for_peers: its clients present the same certificate as the port does.
     :param optional: only some hosts have it open, such as the leader's port.
-    :param reached: ``host:port`` for its users, if that is not the host's.
+    :param reached: the ``host:port`` that its users connect to, if that is not the host's.
     :param server_name: the SAN that its clients check, if that is not the host's name.
     :param hybrid: it must refuse every classical key exchange.
     """

@@ -61,37 +61,42 @@ from strongbox.roles.common.systems import System, system_of, unserved
 
 T = TypeVar("T")
 Commands = Generator[StringCommand | FunctionCommand | FileUploadCommand, None, None]
-_MOST_JOINED = 50  # an argument has 128 KiB at most
+_MOST_JOINED = 50  # an argument can have at most 128 KiB
 
 
 def in_run(name: str) -> bool:
-    """Whether the run works on that host: it reads all of them, but ``--limit`` leaves some be."""
+    """Return whether the run may change a host. It reads all hosts, but ``--limit`` excludes some
+    from changes.
+    """
     return bool(state.is_host_in_limit(inventory.get_host(name)))
 
 
 def refuse(reason: str) -> OperationError:
-    """An error that stops the whole run, naming the host."""
+    """Return an error that names the current host. Raising it stops the whole run."""
     return OperationError(f"{host.name}: {reason}")
 
 
 class Unanswered(OperationError):
-    """A host that did not answer; the message is the reason, without the host's name."""
+    """A command on a host failed or got no response. The message is the reason, without the host's
+    name.
+    """
 
 
 def run_hidden(of: Any, command: str, sent: str = "") -> str:
-    """What a command prints that a host runs as root; the operator sees neither that nor what is
-    *sent* to its stdin.
+    """Run a command as root on the host *of*, and return its output.
 
-    :raises Unanswered: when it fails, or the connection ends.
+    Neither the output nor the text *sent* to its stdin is shown to the operator.
+
+    :raises Unanswered: if it fails, or the connection ends.
     """
     try:
-        done, output = of.run_shell_command(
+        succeeded, output = of.run_shell_command(
             StringCommand(command), print_output=False, print_input=False, _sudo=True,
             _stdin=sent or None,
         )  # fmt: skip
     except (OSError, EOFError, SSHException) as error:
         raise Unanswered(f"the host is no longer reachable: {error}") from None
-    if not done:
+    if not succeeded:
         raise Unanswered(
             output.stderr.strip().rpartition("\n")[2][-300:]
             or "the command failed without an error message"
@@ -100,37 +105,43 @@ def run_hidden(of: Any, command: str, sent: str = "") -> str:
 
 
 def ask_program(of: Any, command: str, sent: str = "") -> dict[str, Any]:
-    """The same of a program that answers in JSON; an answer with a ``problem`` is raised too."""
-    found = json.loads(run_hidden(of, command, sent) or '{"problem": "no answer"}')
-    if "problem" in found:
-        raise Unanswered(found["problem"])
-    return dict(found)
+    """Run a program on a host like `run_hidden`, and return its JSON output.
+
+    :raises Unanswered: also if the output is empty or has a ``problem``.
+    """
+    reply = json.loads(run_hidden(of, command, sent) or '{"problem": "no answer"}')
+    if "problem" in reply:
+        raise Unanswered(reply["problem"])
+    return dict(reply)
 
 
 def known(value: T | None, what: str) -> T:
-    """The value of a fact, or an error: unknown is not absent."""
+    """Return a fact's value, or stop the run if it could not be read: unknown is not absent."""
     if value is None:
         raise refuse(f"{what} could not be read, so nothing was changed here; see the error above")
     return value
 
 
 def settled(question: Question[T], what: str, due: Callable[[T], bool]) -> T:
-    """What the present host has answered; when that is a reason to change it, what it answers now.
+    """Return the current host's cached result of a query, but read it again if it calls for a
+    change.
 
-    :param what: is asked, for an error.
-    :param due: whether something has to change.
+    :param what: describes the query, for an error.
+    :param due: says whether a result calls for a change.
     """
-    seen = remembered(question)
-    return known(read(question), what) if seen is None or due(seen) else seen
+    cached = remembered(question)
+    return known(read(question), what) if cached is None or due(cached) else cached
 
 
 def showing_changes() -> bool:
-    """Whether this pass tells the operator what changes: prepare, or with ``-y`` the run itself."""
+    """Return whether this pass prints changes: the planning pass, or with ``-y`` the execution."""
     return not state.is_executing or not bool(state.should_check_for_changes())  # type: ignore[no-untyped-call]
 
 
 def changing(what: str) -> None:
-    """Called by an operation that is about to do *what* on the present host."""
+    """Announce that an operation is about to do *what* on the current host, and clear the fact
+    cache.
+    """
     forget()
     if showing_changes():
         host.log(what)
@@ -139,17 +150,18 @@ def changing(what: str) -> None:
 def write_command(
     file: ManagedFile, convert: Callable[[str, str], Sequence[str]] | None = None
 ) -> StringCommand:
-    """Writes a file so that it is never readable by anyone else and never half there.
+    """Return a command that writes a file atomically, without ever exposing its content to other
+    users.
 
-    The content travels on the command's own stdin; the new file has its owner and mode before it
-    takes the place of the old one. On a full disk, or when the connection ends before all has
-    come, the old file stays as it was.
+    The content travels on the command's stdin. The new file has its owner and mode before it
+    replaces the old one. If the disk is full or the connection ends early, the old file stays as it
+    was.
 
-    A file of a service lies in a folder that the service can write to, so it is written with the
-    service's rights: root would follow any link that is put in its way there.
+    A service's file is in a folder that the service can write to, so it is written as the service's
+    user: root would follow any link placed there.
 
-    :param convert: command that makes the file of what has come, given both paths, for content that
-        needs something which only the host knows.
+    :param convert: given both paths, returns a command that turns the received content into the
+        file. For content that needs something only the host knows.
     """
     temporary = f"{file.path}.strongbox-new"
     new, final = QuoteString(temporary), QuoteString(file.path)
@@ -182,7 +194,9 @@ def write_command(
 
 
 def directory_command(directory: ManagedDirectory) -> StringCommand:
-    """Makes a folder. Those above it are root's; any that is missing is made for all to pass."""
+    """Return a command that creates a folder. Missing parents are created for root, with
+    mode 755.
+    """
     return StringCommand(
         "umask 022 && mkdir -p", QuoteString(str(PurePosixPath(directory.path).parent)),
         "&& umask 077 && mkdir", QuoteString(directory.path), "&&", attributes_command(directory),
@@ -190,7 +204,9 @@ def directory_command(directory: ManagedDirectory) -> StringCommand:
 
 
 def attributes_command(item: ManagedFile | ManagedDirectory) -> StringCommand:
-    """Gives owner and mode to what lies in a folder of root's; see `write_command`."""
+    """Return a command that sets a path's owner and mode. Its folder must be root's: see
+    `write_command`.
+    """
     path = QuoteString(item.path)
     return StringCommand(
         "chown -h", QuoteString(f"{item.owner}:{item.group}"), path,
@@ -215,8 +231,8 @@ def _describe(steps: list[Change]) -> None:
         if step.write and isinstance(step.item, ManagedFile)
     }
     readable = [file.path for file, present in changed.items() if present and not file.secret]
-    there = question(texts, readable, blank=dict[str, list[str]]())
-    old = known(ask(there, host.name), "the files that change") if readable else {}
+    query = question(texts, readable, blank=dict[str, list[str]]())
+    old = known(ask(query, host.name), "the files that change") if readable else {}
     for file in changed:
         if file.secret:
             logger.info(f"{host.print_prefix}{file.path}: secret content differs (not shown)")
@@ -231,51 +247,55 @@ def paths_question(paths: Sequence[str]) -> Question[dict[str, PathState]]:
 
 
 def properties_question(file: str, names: Sequence[str]) -> Question[dict[str, str]]:
-    """What a properties file says of these; nothing where there is none."""
+    """Return the query for the named keys of a properties file; its result is empty without the
+    file.
+    """
     return question(properties, file, [*names], blank={})
 
 
 def observed(paths: Sequence[str], now: bool = False, name: str = "") -> Mapping[str, PathState]:
-    """What lies at these paths; asks the host only when they are not known with others.
+    """Return the state of paths on a host, from any cached probe that covers them all.
 
-    :param now: to decide on a change.
-    :param name: of the host; the present one's when there is none.
+    :param now: read them again, to decide on a change.
+    :param name: the host; by default the current one.
     """
-    if not now and (seen := _held_paths(paths, name)):
-        return seen
-    look = read if now else recall
-    return known(look(paths_question(paths), name), ", ".join(paths[:3]))
+    if not now and (cached := _held_paths(paths, name)):
+        return cached
+    fetch = read if now else recall
+    return known(fetch(paths_question(paths), name), ", ".join(paths[:3]))
 
 
 def _held_paths(paths: Sequence[str], name: str = "") -> Mapping[str, PathState] | None:
-    return next((seen for seen in held(path_states, name) if seen.keys() >= set(paths)), None)
+    return next((states for states in held(path_states, name) if states.keys() >= set(paths)), None)
 
 
 def _settled_paths(
     paths: Sequence[str], due: Callable[[Mapping[str, PathState]], object]
 ) -> Mapping[str, PathState]:
-    """As `settled`, of paths that may be known with others."""
-    seen = _held_paths(paths)
-    return observed(paths, now=True) if seen is None or due(seen) else seen
+    """Return the cached state of paths, but read it again if it calls for a change, as `settled`
+    does.
+    """
+    cached = _held_paths(paths)
+    return observed(paths, now=True) if cached is None or due(cached) else cached
 
 
 def _in_one(commands: Iterable[StringCommand]) -> Commands:
-    """Those that follow one another and are sent nothing as one, which ends at the first that
-    fails: each command costs a session of SSH, and sudo."""
-    for is_sent, some in groupby(commands, lambda item: bool(item.connector_arguments)):
-        while joined := [*islice(some, 1 if is_sent else _MOST_JOINED)]:
-            yield joined[0] if is_sent else StringCommand(*joined, _separator=" && ")
+    """Join consecutive commands that have no stdin with ``&&``, as each costs an SSH session and a
+    sudo.
+    """
+    for has_stdin, consecutive in groupby(commands, lambda item: bool(item.connector_arguments)):
+        while joined := [*islice(consecutive, 1 if has_stdin else _MOST_JOINED)]:
+            yield joined[0] if has_stdin else StringCommand(*joined, _separator=" && ")
 
 
 @operation()
 def managed_paths(
     wanted: Sequence[ManagedDirectory | ManagedFile], after: Sequence[str] = ()
 ) -> Commands:
-    """
-    Makes files and folders exactly as wanted: content, owner, group and mode.
+    """Give files and folders exactly the desired content, owner, group and mode.
 
-    + wanted: folders before the files in them
-    + after: commands that run when anything was changed, such as ``systemctl daemon-reload``
+    + wanted: the desired paths, each folder before the files in it
+    + after: commands that run if anything was changed, such as ``systemctl daemon-reload``
     """
     plan = partial(plan_paths, wanted)
     try:
@@ -302,16 +322,17 @@ def _change_command(step: Change) -> StringCommand:
 
 
 def system(name: str = "") -> System:
-    """What a host runs, as it has said when the run began. Where nobody was asked, as of recorded
-    hosts, it counts as Debian.
+    """Return the distribution that a host reported when the run began.
 
-    :param name: of the host; the present one's when there is none.
-    :raises OperationError: when it is not served, naming all of the run that are not.
+    A host that was never asked, such as a recorded one in tests, counts as Debian.
+
+    :param name: the host; by default the current one.
+    :raises OperationError: if it is unsupported, naming all unsupported hosts of the run.
     """
     is_run = ctx_inventory.get() is not None  # type: ignore[no-untyped-call]
-    if found := system_of(_said_by(inventory.get_host(name) if name and is_run else host)):
-        return found
-    others = {of.name: _said_by(of) for of in inventory if in_run(of.name)}
+    if distro := system_of(_said_by(inventory.get_host(name) if name and is_run else host)):
+        return distro
+    others = {other.name: _said_by(other) for other in inventory if in_run(other.name)}
     raise OperationError("\n    ".join(unserved(others)))
 
 
@@ -320,20 +341,27 @@ def _said_by(of: Any) -> str:
 
 
 def base_question(packages: Sequence[str], accounts: Sequence[str]) -> Question[Missing]:
-    """What `host_base` asks."""
-    here = system()
-    asked = {"packages": here.named(packages), "accounts": list(accounts), "manager": here.manager}
-    return Question(HostBaseState, asked)
+    """Return the query for missing packages and accounts that `host_base` uses."""
+    distro = system()
+    arguments = {
+        "packages": distro.named(packages),
+        "accounts": list(accounts),
+        "manager": distro.manager,
+    }
+    return Question(HostBaseState, arguments)
 
 
 def refuse_unknown_packages(packages: Sequence[str], accounts: Sequence[str] = ()) -> None:
-    """Called while the run is planned, with what `host_base` gets, as that asks the same."""
+    """Stop the run if a missing package is in none of the host's repositories.
+
+    Call it during planning with the arguments of `host_base`, so that both share one query.
+    """
     missing, _ = known(recall(base_question(packages, accounts)), "installed packages")
     if not missing:
         return
-    asked = {"packages": missing, "manager": system().manager}
+    arguments = {"packages": missing, "manager": system().manager}
     unknown, unfetched = known(
-        read(Question(UnknownPackages, asked)), "the host's package repositories"
+        read(Question(UnknownPackages, arguments)), "the host's package repositories"
     )
     if unknown:
         reached = f" that the host can reach ({unfetched[0]})" if unfetched else ""
@@ -344,7 +372,10 @@ def refuse_unknown_packages(packages: Sequence[str], accounts: Sequence[str] = (
 
 
 def install_command(packages: Sequence[str]) -> str:
-    """:param packages: as a question after missing ones names them."""
+    """Return the shell command that installs packages on the current host.
+
+    :param packages: named as the query for missing packages returns them.
+    """
     return system().manager.install(packages)
 
 
@@ -357,10 +388,9 @@ _ADD_ACCOUNT = (
 @formerly("packages", "accounts", "paths")
 @operation()
 def host_base(packages: Sequence[str], accounts: Sequence[str]) -> Commands:
-    """
-    Installs missing packages and makes locked system accounts for the services.
+    """Install missing packages, and create locked system accounts for the services.
 
-    + packages: what they are for, or their names; of those with '|' between them, one is enough
+    + packages: each a `Need` or a package name; of alternatives separated by '|', one is enough
     + accounts: user names, each with a group of the same name, no shell and no home
     """
     missing, absent = settled(base_question(packages, accounts), "installed packages", any)
@@ -382,30 +412,30 @@ def lock_lost(of: Any) -> bool:
 
 
 def stop_run(state: Any, host: Any, why: str) -> bool:
-    """For FunctionCommand: says why and fails the operation on this host.
+    """Log a reason and fail the operation on this host. For use in a FunctionCommand.
 
-    pyinfra passes the first two only to functions whose arguments have these names.
+    pyinfra passes *state* and *host* only to functions whose arguments have these names.
     """
     host.log(why, logger.error)
     return False
 
 
 def lock_holder(of: Any) -> str:
-    """Number of the process on the host that lives as long as this run's connection, if any does.
+    """Return the PID of the host's process that holds this run's lock, or an empty string.
 
-    Without a terminal nothing else tells a command there that its run has ended.
+    It lives as long as the run's connection. Without a terminal, nothing else tells a command on
+    the host that its run has ended.
     """
     return getattr(of.connector, "strongbox_holder", "")
 
 
 @operation()
 def barrier(label: str) -> Commands:
-    """
-    Keeps every host here until all have arrived, and stops all of them when one has failed.
+    """Hold every host here until all have arrived, and stop them all if one has failed.
 
     pyinfra otherwise interleaves the operations of different groups.
 
-    + label: what has been reached, for the message
+    + label: the state that has been reached, for the message
     """
     failed = sorted(item.name for item in state.failed_hosts)
     why = ""
@@ -423,9 +453,10 @@ def barrier(label: str) -> Commands:
 
 
 def once(key: str, compute: Callable[[], T]) -> T:
-    """Computes a value that must be the same for every host of a run, once.
+    """Compute a value once per run, and return the same value to every host.
 
-    Deploy code runs in one greenlet for each host; the first to come computes, the others wait.
+    Deploy code runs in one greenlet for each host; the first to arrive computes, and the others
+    wait.
     """
     shared: dict[str, Any] = state.__dict__.setdefault("_strongbox_shared", {})
     locks: dict[str, RLock] = state.__dict__.setdefault("_strongbox_locks", {})
@@ -436,9 +467,10 @@ def once(key: str, compute: Callable[[], T]) -> T:
     return value
 
 
-# Redirects too stay on https. A server that sends nothing for a minute is given up.
+# Redirects must stay on https too. A download that stalls for a minute is aborted.
 _CURL = "curl --proto =https --fail --silent --show-error --location --speed-time 60"
-# Whoever sends the jars learns why this failed only when all that was sent has been read.
+# The trap drains stdin, as the sender of the jars sees the error only once all of them have been
+# read.
 _UNPACK = """\
 set -eu; umask 022; work=; trap 'cat >/dev/null; rm -rf "$work" {upload}' EXIT
 mkdir -p {base}; rm -rf {base}/.incoming.*
@@ -456,15 +488,14 @@ mv -T "$work/dist" {target}"""
 
 @operation()
 def installed_archive(archive: Archive) -> Commands:
-    """
-    Unpacks a software archive into a folder named by its digest; a wrong digest installs nothing.
+    """Unpack a software archive into a folder named by its digest. A wrong digest installs nothing.
 
-    + archive: local path or URL, and the SHA-512 expected of it
+    + archive: a local path or URL, and its expected SHA-512
     """
-    held = archive.held
-    # The folder appears by one rename after the digest was checked, so being there is being whole.
-    seen = _settled_paths([held], lambda seen: seen[held].kind is Kind.ABSENT)
-    if seen[held].kind is not Kind.ABSENT:
+    marker = archive.held
+    # The folder appears by one rename after the digest was checked, so if it exists it is complete.
+    seen = _settled_paths([marker], lambda seen: seen[marker].kind is Kind.ABSENT)
+    if seen[marker].kind is not Kind.ABSENT:
         if showing_changes():
             _warn_of_old_zookeeper(archive)
         host.noop(f"{archive.directory} is installed")
@@ -499,7 +530,9 @@ def installed_archive(archive: Archive) -> Commands:
 
 
 def _warn_of_old_zookeeper(archive: Archive) -> None:
-    """Of a URL only the hosts know what is in it."""
+    """Warn if an archive that the host downloaded has ZooKeeper 3.8.4, which only the
+    host can see.
+    """
     jar = archive.old_jar
     if archive.is_url and observed([jar])[jar].kind is Kind.FILE:
         host.log(

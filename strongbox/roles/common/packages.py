@@ -1,4 +1,5 @@
-"""What each package manager is told, and what it says: the only place that knows one.
+"""Builds the commands of apt and dnf and parses their output. No other module knows a package
+manager.
 
 Hosts run a part of it (see `programs`), so it needs Python 3.9 and the standard library alone.
 """
@@ -17,7 +18,7 @@ from pathlib import Path
 _LIMIT_S = 600
 
 
-# One process tells ``$have`` of all packages.
+# Prints the missing packages. ``$have`` comes from a single query for all of them.
 _LEFT = r"""
 for p; do
   for one in $p; do
@@ -30,34 +31,36 @@ done
 
 
 class Apt:
-    """Debian's.
+    """The package manager of Debian and Ubuntu.
 
-    Its methods return shell for root, but for `updates`, which runs on the host.
+    Its methods return shell commands for root, except `updates`, which runs on the host.
 
-    A package is NAME or NAME:ARCHITECTURE, and may have =VERSION behind it, or others that do
-    instead, between '|'. The first may be a file's path, which cannot be installed.
+    A package is NAME or NAME:ARCHITECTURE, optionally followed by =VERSION or by alternatives
+    separated by '|'. The first alternative may be a file's path, which is looked for but cannot be
+    installed.
     """
 
     name = "apt"
-    #: For the names of all packages with a kernel.
+    #: Matches the names of all kernel packages.
     kernels = re.compile(r"linux-image")
 
-    # Others that install something, as unattended-upgrades does when a host is new, are waited for,
-    # and needrestart is kept from restarting services that must not all restart together.
+    # Wait for other installers, such as unattended-upgrades on a new host. Keep needrestart from
+    # restarting services that must not all restart together.
     _QUIET = "export DEBIAN_FRONTEND=noninteractive NEEDRESTART_SUSPEND=1"
     _GET = "apt-get -oDPkg::Lock::Timeout=900"
-    # That option does not hold for the lists, which others fetch for some seconds.
+    # That timeout does not cover the package lists, which another process may lock for some
+    # seconds.
     _LISTS = f"{{ {_GET} update || {{ sleep 20; {_GET} update; }}; }}"
-    # Configuration that was changed on the host stays.
+    # Keep configuration files that were changed on the host.
     _UPGRADE = (
         f"{_GET} -q -y -oDpkg::Options::=--force-confdef -oDpkg::Options::=--force-confold "
         "--with-new-pkgs"
     )
-    # Of warnings, those that say that a list is missing. Others are of sources that are named
-    # twice, signatures that will be too weak one day, and files that a local mirror need not have.
+    # Only the warnings that a package list is missing. Others are about duplicate sources,
+    # signatures that will become too weak, and files that a local mirror need not have.
     _NO_LIST = re.compile(r"^W: ((?:Failed to fetch|Skipping acquire) .*)", re.M)
-    # Lists in a folder of their own: the host's are as old as its last ``apt-get update``, and
-    # nothing there is to change.
+    # Use package lists in a separate folder: the host's own are as old as its last ``apt-get
+    # update``, and must not change.
     _APART = (
         "-oDir::State::Lists={} -oDir::Cache::pkgcache= -oDir::Cache::srcpkgcache= "
         "-oAPT::Sandbox::User=root"
@@ -92,17 +95,23 @@ fi
 """.replace("APART", _APART.format("$lists"))
 
     def missing(self, packages: Sequence[str]) -> str:
-        """Prints ``missing PACKAGE`` for each that is not installed."""
+        """Return shell that prints ``missing PACKAGE`` for each package that is not installed."""
         return f"set -- {shlex.join(packages)} {self._HAVE}{_LEFT}"
 
     def unknown(self, packages: Sequence[str]) -> str:
-        """Prints ``unknown PACKAGE`` for each that no repository has, and ``unfetched WHY`` when
-        one of these could not be asked."""
+        """Return shell that prints ``unknown PACKAGE`` for each package that no repository has.
+
+        It also prints ``unfetched WHY`` for a repository that could not be reached.
+        """
         return f"set -- {shlex.join(packages)} {self._UNKNOWN}"
 
     def install(self, packages: Sequence[str]) -> str:
-        """Of names with '|' between them, apt takes the first that there is. Only when it fails,
-        what a killed run left half done is finished, and its lists are fetched."""
+        """Return shell that installs packages; of alternatives separated by '|', the first
+        available one.
+
+        Only after a failure does it finish an interrupted installation, refresh the lists and try
+        again.
+        """
         kinds = {
             "install": [name for name in packages if "|" not in name],
             "satisfy": [name for name in packages if "|" in name],
@@ -119,30 +128,36 @@ fi
         )
 
     def remove(self, package: str) -> str:
-        """Waits for nobody: it fails while others install something."""
+        """Return shell that purges a package. It fails, and does not wait, while another installer
+        runs.
+        """
         return f"dpkg --purge {shlex.quote(package)}"
 
     def fetch_updates(self) -> str:
+        """Return shell that downloads all updates without installing them."""
         return (
             f"{self._QUIET} && dpkg --configure -a && {self._LISTS} && "
             f"{self._UPGRADE} --download-only upgrade"
         )
 
     def update(self) -> str:
-        """Installs what was fetched."""
+        """Return shell that installs the updates that `fetch_updates` has downloaded."""
         return f"{self._QUIET} && {self._UPGRADE} upgrade"
 
     def updates(self, java: str) -> dict[str, object]:
-        """Packages that can be installed in a newer version, whether the launcher's is among them,
-        and why not all may be known; with ``security`` those that close a vulnerability, where a
-        list has that in its name."""
+        """Return the host's pending package updates.
+
+        ``packages`` names them, ``java`` says whether the Java launcher's package is among them,
+        and ``problem`` why the list may be incomplete. ``security`` names those from a repository
+        with that word in its name, or is None if there is no such repository.
+        """
         with tempfile.TemporaryDirectory(dir="/var/tmp") as folder:
             Path(folder, "partial").mkdir()
             options = self._APART.format(folder).split()
-            # It succeeds with old lists, or none, when there is no way to a mirror.
+            # apt-get succeeds with old lists, or none, when it cannot reach a mirror.
             problem = self._NO_LIST.search(said("apt-get", "-q", *options, "update"))
             planned = said("apt-get", "-q", *options, "-s", "--with-new-pkgs", "upgrade")
-            # Those too that are there and were never configured.
+            # Include packages that were unpacked but never configured.
             names = [*dict.fromkeys(re.findall(r"^(?:Inst|Conf) (\S+) ", planned, re.M))]
             lists = said("apt-cache", *options, "policy")
             versions = said("apt-cache", *options, "policy", *names) if names else ""
@@ -157,26 +172,31 @@ fi
 
 
 def _with_security(versions: str) -> list[str]:
-    """Packages of which a list for security has a version newer than the installed one. A later one
-    that is in another list hides it from whoever looks at the newest only.
+    """Return the packages of which a security repository has a version newer than the installed
+    one.
 
-    :param versions: what ``apt-cache policy`` says of packages.
+    The candidate version alone is not enough, as a later one in another repository hides the fix.
+
+    :param versions: the output of ``apt-cache policy`` for the packages.
     """
     newer = (part.partition("\n *** ")[0] for part in re.split(r"^(?=\S)", versions, flags=re.M))
-    found = r"^ +-?\d+ \S+ \S*security"
-    return [part.partition(":\n")[0] for part in newer if re.search(found, part, re.I | re.M)]
+    security_source = r"^ +-?\d+ \S+ \S*security"
+    return [
+        part.partition(":\n")[0] for part in newer if re.search(security_source, part, re.I | re.M)
+    ]
 
 
 class Dnf:
-    """Red Hat's.
+    """The package manager of Red Hat, its relatives and Amazon Linux.
 
-    A package is named as for `Apt`. A file's path can be installed too, where a package has it.
+    It has the methods of `Apt`, and packages are named the same way. A file's path can be installed
+    too, if a package provides it.
     """
 
     kernels = re.compile(r"kernel(-core|-\w+-core|\d[\d.]*)?$")
 
     _DNF = "LC_ALL=C dnf --setopt=install_weak_deps=0"
-    # What cannot be reached is told, and the others are asked all the same.
+    # Report an unreachable repository, and still use the others.
     _ANYWAY = "--setopt=*.skip_if_unavailable=1"
     _HAVE = r"""
 IFS=' |'; names=; for p; do for one in $p; do one=${one%%=*}; names="$names ${one%%:*}"; done; done
@@ -187,7 +207,7 @@ have=$(rpm -q --whatprovides --qf '<ii %{NAME}=%{VERSION}=
 [<ii %{PROVIDENAME}=
 ]' $names 2>/dev/null)
 """
-    # What it would install tells which of all names it does not know, or may not take.
+    # A simulated installation reveals which names are unknown or excluded.
     _SAID = f"""
 IFS=' |'; said=$({_DNF} {_ANYWAY} install --assumeno -- $* 2>&1)
 is_known() {{ case $said in *"argument: $1
@@ -206,7 +226,7 @@ for p; do
 done
 """
     _UNREACHED = re.compile(r"^  - (.*)", re.M)
-    # Of what it would do, that which puts a package there, and the packages in it.
+    # The sections of a transaction that install packages, and the packages in them.
     _PLANNED = re.compile(r"^(?:Upgrading|Installing|Downgrading)[^\n]*:\n((?: .*\n)+)", re.M)
     _PACKAGE = re.compile(r"^ (\S+)", re.M)
 
@@ -219,7 +239,10 @@ done
     pin = "/etc/dnf/vars/releasever"
 
     def __init__(self, name: str = "dnf", newest: str = "") -> None:
-        """:param newest: option by which a host finds updates that are younger than its image."""
+        """Set up a variant of dnf.
+
+        :param newest: the option by which a host finds updates that are newer than its image.
+        """
         self.name, self._newest = name, newest.split()
 
     @property
@@ -229,14 +252,14 @@ done
 
     @staticmethod
     def _named(packages: Sequence[str]) -> str:
-        """As dnf writes them: NAME-VERSION.ARCHITECTURE."""
+        """Return the packages as shell words in dnf's notation, NAME-VERSION.ARCHITECTURE."""
 
-        def written(found: re.Match[str]) -> str:
+        def convert(found: re.Match[str]) -> str:
             name, architecture, version = found.groups("")
             return name + version.replace("=", "-", 1) + architecture.replace(":", ".")
 
         parts = r"([^:=|]+)(:[^=|]+)?(=[^|]+)?"
-        return shlex.join(re.sub(parts, written, package) for package in packages)
+        return shlex.join(re.sub(parts, convert, package) for package in packages)
 
     def missing(self, packages: Sequence[str]) -> str:
         return f"set -- {shlex.join(packages)} {self._HAVE}{_LEFT}"
@@ -245,8 +268,10 @@ done
         return f"set -- {self._named(packages)} {self._SAID}{self._UNKNOWN}"
 
     def install(self, packages: Sequence[str]) -> str:
-        """Others that install something are waited for. Only when it fails, lists that are not old
-        yet are fetched again."""
+        """Return shell that installs packages, waiting for other installers.
+
+        Only after a failure does it refresh metadata that has not expired, and try again.
+        """
         choose = f"{self._SAID}{self._FIRST}" if any("|" in name for name in packages) else ";"
         install = f'{self._DNF} install -y -- "$@"'
         again = install.replace(" install ", " --refresh install ")
@@ -256,7 +281,9 @@ done
         return f"dnf -y --setopt=exit_on_lock=1 remove {shlex.quote(package)}"
 
     def fetch_updates(self) -> str:
-        """Where an update was killed, packages are there in two versions, of which one goes."""
+        """Return shell that downloads all updates, after removing the duplicates that a killed
+        update left.
+        """
         return (
             f"{{ {self._DNF} remove -y --duplicates 2>/dev/null || :; }}; "
             f"{self._DNF} --refresh {self._upgrade} -y --downloadonly"
@@ -266,8 +293,11 @@ done
         return f"{self._DNF} --cacheonly {self._upgrade} -y"
 
     def updates(self, java: str) -> dict[str, object]:
-        """The host's own lists are renewed, as a timer does too. ``security`` is of the newest
-        release, so that a pin hides no vulnerability."""
+        """Return the host's pending package updates, as `Apt.updates` does.
+
+        This refreshes the host's own metadata, as its timer does too. ``security`` is judged
+        against the newest release, so that a pinned release hides no vulnerability.
+        """
         is_pinned = bool(self._newest) and Path(self.pin).exists()
         newest = self._planned(*self._newest)
         planned = self._planned() if is_pinned else newest
@@ -275,7 +305,7 @@ done
         names = self._names(planned)
         owner = subprocess.run(["rpm", "-qf", "--qf", "%{NAME}", os.path.realpath(java)],
                                capture_output=True, text=True, check=False).stdout  # fmt: skip
-        found = {
+        report = {
             "packages": names,
             "java": owner in names,
             "problem": problem[1] if problem else "",
@@ -283,26 +313,29 @@ done
         pending = self._BUILD.findall(
             "".join(self._PLANNED.findall(self._DEPENDENCIES.sub("", newest)))
         )
-        return {**found, "security": self._for_security(pending)} if pending else {**found}
+        return {**report, "security": self._for_security(pending)} if pending else {**report}
 
     def _planned(self, *options: str) -> str:
-        words = ["dnf", self._ANYWAY, "--refresh", *options, "upgrade", "--assumeno"]
-        return said(*words, aborted="Operation aborted.")
+        argv = ["dnf", self._ANYWAY, "--refresh", *options, "upgrade", "--assumeno"]
+        return said(*argv, aborted="Operation aborted.")
 
     def _names(self, planned: str) -> list[str]:
         return [*dict.fromkeys(self._PACKAGE.findall("".join(self._PLANNED.findall(planned))))]
 
     def _for_security(self, pending: list[tuple[str, str, str]]) -> list[str]:
-        """Leave out the packages whose advisories are all bug fixes or enhancements. One stays if
-        its pending version has no advisory: many mirrors, and some distributions, publish none,
-        only some, or late."""
+        """Return the pending packages, except those whose advisories are all bug fixes or
+        enhancements.
+
+        A package stays if its pending version has no advisory: many mirrors, and some
+        distributions, publish none, only some, or late.
+        """
         listed = said("dnf", self._ANYWAY, *self._newest, "-q", "updateinfo", "list")
         kinds: dict[str, set[str]] = {}
         described = set()
         for kind, build, name in self._ADVISORY.findall(listed):
             kinds.setdefault(name, set()).add(kind)
             described.add(build)
-        harmless = {name for name, found in kinds.items() if found <= {"bugfix", "enhancement"}}
+        harmless = {name for name, types in kinds.items() if types <= {"bugfix", "enhancement"}}
         names = (
             name
             for name, architecture, version in pending
@@ -312,9 +345,9 @@ done
 
 
 def said(*words: str, aborted: str = "") -> str:
-    """What a command prints in English; its last lines end the program when it fails.
+    """Run a command in the C locale and return its output. If it fails, exit with its last lines.
 
-    :param aborted: what it says when it only was not to go on.
+    :param aborted: output that marks a declined prompt, which is no failure.
     """
     done = subprocess.run(
         words, text=True, check=False, timeout=_LIMIT_S,

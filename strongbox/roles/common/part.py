@@ -1,7 +1,7 @@
-"""What a role adds to a host, said once, in ``part.py`` of the role.
+"""The base class by which a role declares, in its ``part.py``, everything that it adds to a host.
 
-A run installs, writes and asks what all roles together say, a verification compares it, and no
-other code has to know the role.
+Deploys install, write and probe what all roles declare together, and checks compare the host with
+it, so no other code has to know the role.
 """
 
 from __future__ import annotations
@@ -15,15 +15,17 @@ from strongbox.roles.common.listener import Listener
 from strongbox.roles.common.plan import ManagedDirectory, ManagedFile
 from strongbox.roles.common.readings import Question
 
-if TYPE_CHECKING:  # the one type from above that roles name
+if TYPE_CHECKING:  # the only type of a higher layer that roles refer to
     from strongbox.site.hosts import HostSite
 
 
 class Part:
-    """A role names here what it has; each property is read when it is needed.
+    """One role's additions to one host: packages, files, keystores, ports, probes and checks.
 
-    :cvar checks: what its claims are about, for the list of all.
-    :param here: what is declared of a host, in the words of each role.
+    A subclass overrides what it needs. Each property is read only when it is needed.
+
+    :cvar checks: the checks that its `claims` can evaluate, for the list of all checks.
+    :param here: the host's declaration, translated for each role.
     """
 
     checks: ClassVar[Sequence[Check]] = ()
@@ -32,67 +34,79 @@ class Part:
         self.here = here
 
     def install(self) -> None:
-        """Its work on the host before that has certificates, once its volumes are open."""
+        """Do the role's work that comes after the volumes are unlocked and before certificates are
+        written.
+        """
 
     def start(self) -> None:
-        """Its work once the host has certificates, and before services start."""
+        """Do the role's work that comes after certificates are written and before
+        services start.
+        """
 
     @property
     def packages(self) -> Iterable[str]:
-        """By what they are for, or by name."""
+        """The packages that the role needs, each a `Need` or a package name."""
         return ()
 
     @property
     def software(self) -> Iterable[str]:
-        """Folders that it installs: a run writes down what is in them, a verification compares."""
+        """The software folders that the role installs. A run records their content, and a check
+        compares it.
+        """
         return ()
 
     @property
     def accounts(self) -> Iterable[str]:
-        """Of services, each with a group of its name."""
+        """The service accounts that the role needs, each with a group of the same name."""
         return ()
 
     @property
     def folders(self) -> Iterable[ManagedDirectory]:
-        """Those of `files` that lie on volumes, and are made once these are mounted."""
+        """The folders among `files` that are on volumes, and are created once those are mounted."""
         return ()
 
     @property
     def files(self) -> Iterable[ManagedDirectory | ManagedFile]:
-        """With their folders, in the order in which they are written."""
+        """The role's files and their folders, in the order in which they are written."""
         return ()
 
     @property
     def looked_at(self) -> Iterable[str]:
-        """Further paths by which a run decides."""
+        """Further paths whose state the role's operations read."""
         return ()
 
     @property
     def questions(self) -> Iterable[Question[Any]]:
-        """By whose answers it decides too."""
+        """The queries that the role's operations will send to the host, so that they can be
+        batched.
+        """
         return ()
 
     @property
     def obstacles(self) -> Iterable[Callable[[], object]]:
-        """Each raises an OperationError when a run could not do its work on the host."""
+        """The role's prechecks: functions that raise OperationError if a run could not work on the
+        host.
+        """
         return ()
 
     @property
     def stores(self) -> Mapping[str, Any]:
-        """Each `tls.certificates.Store` by its path without the ending."""
+        """The role's keystores: each `tls.certificates.Store` by its path without the suffix."""
         return {}
 
     @property
     def listeners(self) -> Iterable[Listener]:
-        """Ports that its stores do not name."""
+        """The role's ports, other than those that its stores name."""
         return ()
 
     @property
     def claims(self) -> Iterable[RoleClaim]:
-        """What a verification asks beside all that."""
+        """The role's own checks, which a verification runs beside comparing its files, stores and
+        ports.
+        """
         return ()
 
     @property
     def assets(self) -> Iterable[Asset]:
-        """Its keys, certificates and protocols, for the inventory of a verification."""
+        """The role's keys, certificates and protocols, for the cryptographic inventory."""
         return ()

@@ -1,4 +1,4 @@
-"""Talks to Kafka and ZooKeeper, over TLS as somebody who has a keystore.
+"""Opens TLS or plaintext connections to Kafka and ZooKeeper, and exchanges length-prefixed frames.
 
 Runs on hosts too, see `roles.common.programs`: Python's standard library only.
 """
@@ -22,41 +22,42 @@ _OPENSSL_S, _CONNECT_S = 20, 5
 
 
 def context(keystore: str = "", password: str = "") -> ssl.SSLContext:
-    """One that shows the keystore's certificate, if there is one, and accepts everybody.
+    """Return a TLS client context that presents the keystore's certificate, if any, and verifies no
+    server.
 
     :param keystore: PEM, or PKCS#12 with a password.
-    :param password: path of the file that holds it.
-    :raises OSError: when a file cannot be read, or is none of its kind.
+    :param password: the path of the password file.
+    :raises OSError: if a file cannot be read, or has the wrong format.
     """
-    made = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
-    made.check_hostname, made.verify_mode = False, ssl.CERT_NONE
+    tls_context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
+    tls_context.check_hostname, tls_context.verify_mode = False, ssl.CERT_NONE
     if password:
         with in_memory(_pem(keystore, password)) as pem:
-            made.load_cert_chain(pem)
+            tls_context.load_cert_chain(pem)
     elif keystore:
         Path(keystore).stat()  # so that an error names it
-        made.load_cert_chain(keystore)
-    return made
+        tls_context.load_cert_chain(keystore)
+    return tls_context
 
 
 @contextmanager
 def in_memory(pem: bytes, file: str = "") -> Iterator[str]:
-    """A path for OpenSSL, which reads keys from files only.
+    """Yield a path to PEM data that is held in memory, as OpenSSL reads keys only from files.
 
-    :param file: for systems that have no files in memory; without it they get a pipe, which can
-        be read once.
+    :param file: the path to yield on systems without memfd. Without it they get a pipe, which can
+        be read only once.
     """
     if not hasattr(os, "memfd_create"):
         if file:
             yield file
             return
-        there, end = os.pipe()
+        read_end, write_end = os.pipe()
         try:
-            with os.fdopen(end, "wb") as pipe:
+            with os.fdopen(write_end, "wb") as pipe:
                 pipe.write(pem)
-            yield f"/dev/fd/{there}"
+            yield f"/dev/fd/{read_end}"
         finally:
-            os.close(there)
+            os.close(read_end)
         return
     memory = os.memfd_create("identity", os.MFD_CLOEXEC)
     try:
@@ -67,16 +68,16 @@ def in_memory(pem: bytes, file: str = "") -> Iterator[str]:
 
 
 def trust(made: ssl.SSLContext, truststore: str, password: str = "") -> None:
-    """From now on only servers are accepted that one of the truststore's certificates vouches for.
+    """Make a TLS context verify each server's certificate against a truststore, and its host name.
 
-    :raises OSError: when a file cannot be read, or is none of its kind.
+    :raises OSError: if a file cannot be read, or has the wrong format.
     """
     if password:
         made.load_verify_locations(cadata=_pem(truststore, password, "-nokeys").decode())
     else:
         Path(truststore).stat()
         made.load_verify_locations(truststore)
-    # As Java does, which asks for no root.
+    # Like Java, accept a trusted certificate that is not a root.
     made.verify_flags |= PARTIAL_CHAIN
     made.verify_mode, made.check_hostname = ssl.CERT_REQUIRED, True
 
@@ -84,27 +85,30 @@ def trust(made: ssl.SSLContext, truststore: str, password: str = "") -> None:
 def _pem(store: str, password: str, *options: str) -> bytes:
     command = ["openssl", "pkcs12", "-in", store, "-nodes", "-passin", f"file:{password}"]
     try:
-        said = subprocess.run(
+        result = subprocess.run(
             [*command, *options], capture_output=True, check=False, timeout=_OPENSSL_S
         )
     except subprocess.TimeoutExpired as error:
         raise OSError(str(error)) from None
-    if said.returncode:
+    if result.returncode:
         raise OSError(
             f"openssl cannot read {store}: the keystore is missing or damaged, or its password is "
             "wrong; run deploys/site.py"
         )
-    return said.stdout
+    return result.stdout
 
 
 @contextmanager
 def conversation(
     name: str, port: int, using: ssl.SSLContext | None, patience_s: float
 ) -> Iterator[Callable[[bytes], bytes]]:
-    """A function that sends a frame and returns its answer, both without their length in front.
+    """Connect to a server, and yield a function that sends a request frame and returns the
+    response.
 
-    :param using: None for a port without TLS.
-    :param patience_s: seconds for each answer once there is a connection.
+    The function adds and removes the length prefixes.
+
+    :param using: the TLS context; None for a plaintext port.
+    :param patience_s: the timeout for each response, once connected.
     :raises OSError: and so does the function.
     """
     with socket.create_connection((name, port), _CONNECT_S) as raw:
@@ -125,10 +129,10 @@ def ask_over(connection: socket.socket, frame: bytes) -> bytes:
 def _exactly(connection: socket.socket, count: int) -> bytes:
     received = bytearray()
     while len(received) < count:
-        some = connection.recv(min(count - len(received), 1 << 20))
-        if not some:
+        chunk = connection.recv(min(count - len(received), 1 << 20))
+        if not chunk:
             raise OSError(
                 "the server closed the connection in the middle of its response: see its log"
             )
-        received += some
+        received += chunk
     return bytes(received)

@@ -1,6 +1,7 @@
-"""What a host's files, folders and service should be, and the steps from what was observed to that.
+"""The desired and observed state of files and folders, and the plan of changes between the two.
 
-Pure: no pyinfra, no host. `operations.py` turns the steps into commands.
+It also has the types that the services' plans share: start actions, refusals and phases. Pure:
+`operations.py` turns the steps into commands.
 """
 
 from __future__ import annotations
@@ -13,7 +14,7 @@ from typing import Self
 
 
 class PlanError(Exception):
-    """A state that must not be changed automatically; the message says what to do."""
+    """A path is in a state that must not be changed automatically; the message says what to do."""
 
 
 @dataclass(frozen=True)
@@ -59,8 +60,10 @@ class Kind(Enum):
 
 @dataclass(frozen=True)
 class PathState:
-    """What lies at a path. ``sha256`` only for regular files; ``acl`` is whether a list there says
-    who else may use it."""
+    """The observed type, owner and mode of a path.
+
+    ``sha256`` is set only for regular files. ``acl`` says whether the path has a POSIX ACL.
+    """
 
     kind: Kind
     owner: str = ""
@@ -72,8 +75,10 @@ class PathState:
 
 @dataclass(frozen=True)
 class Change:
-    """One change: a reason for the operator, and whether to write the item or only to give it its
-    owner and mode."""
+    """A planned change to one file or folder, with the reason to show to the operator.
+
+    With ``write`` the item is created or rewritten; otherwise only its owner and mode are set.
+    """
 
     item: ManagedDirectory | ManagedFile
     reason: str
@@ -92,39 +97,39 @@ def _attributes_differ(seen: PathState, wanted: ManagedFile | ManagedDirectory) 
 def plan_paths(
     wanted: Sequence[ManagedDirectory | ManagedFile], observed: Mapping[str, PathState]
 ) -> list[Change]:
-    """Steps that make each wanted path so, in the order given (folders before their files).
+    """Return the changes that bring each path to its desired state, in the order given.
 
-    :raises PlanError: for a path that was not observed, or that is of another kind: replacing a
+    :raises PlanError: for a path that was not observed, or that is of another type: replacing a
         link or a device by a file could write outside the encrypted volume.
     """
     steps = []
-    for item in wanted:
-        seen = observed.get(item.path)
-        if seen is None:
+    for desired in wanted:
+        actual = observed.get(desired.path)
+        if actual is None:
             raise PlanError(
-                f"{item.path}: could not be read, so it is left unchanged: check it on the host "
-                f"with `sudo ls -ld {item.path}`, then run again"
+                f"{desired.path}: could not be read, so it is left unchanged: check it on the host "
+                f"with `sudo ls -ld {desired.path}`, then run again"
             )
-        expected = Kind.FILE if isinstance(item, ManagedFile) else Kind.DIRECTORY
-        if seen.kind is Kind.ABSENT:
-            steps.append(Change(item, "create", write=True))
+        expected = Kind.FILE if isinstance(desired, ManagedFile) else Kind.DIRECTORY
+        if actual.kind is Kind.ABSENT:
+            steps.append(Change(desired, "create", write=True))
             continue
-        if seen.kind is not expected:
-            kind = "device, socket or pipe" if seen.kind is Kind.OTHER else seen.kind.value
+        if actual.kind is not expected:
+            kind = "device, socket or pipe" if actual.kind is Kind.OTHER else actual.kind.value
             raise PlanError(
-                f"{item.path} is a {kind}, but must be a {expected.value}: inspect it, "
+                f"{desired.path} is a {kind}, but must be a {expected.value}: inspect it, "
                 "move it away, then run again"
             )
-        reason = _attributes_differ(seen, item)
-        if isinstance(item, ManagedFile) and seen.sha256 != item.sha256:
-            steps.append(Change(item, ", ".join(filter(None, ("content", reason))), write=True))
+        reason = _attributes_differ(actual, desired)
+        if isinstance(desired, ManagedFile) and actual.sha256 != desired.sha256:
+            steps.append(Change(desired, ", ".join(filter(None, ("content", reason))), write=True))
         elif reason:
-            steps.append(Change(item, reason))
+            steps.append(Change(desired, reason))
     return steps
 
 
 class Start(Enum):
-    """What a host's service needs so that it serves; the value says it to the operator."""
+    """The action that gets a host's service serving. The value is the message for the operator."""
 
     NOTHING = "{} is running"
     START = "start {}"
@@ -134,7 +139,9 @@ class Start(Enum):
 
 @dataclass(frozen=True)
 class Refusal:
-    """Why a server cannot be spared or started now, in one line, which says what to do."""
+    """The reason why a server cannot be stopped or started now. It prints as one line
+    with the fix.
+    """
 
     server: str
     reason: Enum
@@ -150,7 +157,9 @@ def majority(voters: int) -> int:
 
 
 def empty_after_all(name: str) -> str:
-    """The message for a host whose volumes turned out to be empty once they were open."""
+    """Return the error message for a host whose volumes turned out to be empty when they were
+    unlocked.
+    """
     return (
         f"{name}: not started, as its volumes turned out to be empty when they were unlocked: run "
         "deploys/site.py, which checks whether it can safely start without its data"
@@ -158,20 +167,23 @@ def empty_after_all(name: str) -> str:
 
 
 class Phase(IntEnum):
-    """Of what takes several runs, in their order, each with its meaning for the operator."""
+    """The base of the ordered phases of a procedure that takes several runs, each with a
+    description.
+    """
 
     meaning: str
 
     def __new__(cls, number: int, meaning: str = "") -> Self:
-        made = int.__new__(cls, number)
-        made._value_, made.meaning = number, meaning
-        return made
+        member = int.__new__(cls, number)
+        member._value_, member.meaning = number, meaning
+        return member
 
 
 class Takeover(Phase):
-    """Of a cluster that somebody else installed, on its way to our hosts.
+    """The phases in which a cluster that strongbox did not install moves to the new hosts.
 
-    A run goes to `JOINED`, the next to `LEAD` and so on; the way back is by `FOLLOW` to `JOINED`.
+    One run goes to `JOINED`, the next to `LEAD`, and so on. A rollback goes through `FOLLOW` to
+    `JOINED`.
     """
 
     APART = 0, "some new brokers have not joined the old cluster yet"

@@ -1,8 +1,7 @@
-"""Programs that run elsewhere with the Python that is there, each as one text.
+"""Bundles a module and the project code that it uses into one script, to run on another machine.
 
-Such a program uses the standard library and functions, classes and constants of those modules of
-this project that do so too. What it needs of them comes first in its text, so no two of them may
-have a name in common that means different things.
+Such a program may use the standard library, and the definitions of project modules that keep to the
+same rule. All share one namespace, so no two of those modules may use a name for different things.
 """
 
 from __future__ import annotations
@@ -21,7 +20,9 @@ _PROJECT = Path(__file__).parents[3]
 
 @dataclass(frozen=True)
 class _Statement:
-    """One of a module's own, with the comment above it."""
+    """A top-level statement of a module, with the comment above it and the names it defines and
+    uses.
+    """
 
     text: str
     defines: frozenset[str]
@@ -31,48 +32,59 @@ class _Statement:
 
 @cache
 def program(path: Path) -> str:
-    """The text for a file, or for ``python3 -I -c``."""
-    about, *own = _statements(path)
+    """Return a module's source as a self-contained script, for a file or for ``python3 -I -c``."""
+    docstring, *own = _statements(path)
     others = _needed(path)
-    wanted = frozenset[str]().union(*(item.uses for item in own))
-    while more := wanted.union(*(item.uses for item in others if item.defines & wanted)) - wanted:
-        wanted |= more
-    kept = [item for item in others if item.defines & wanted]
-    imports = sorted({item.text for item in kept if item.imports})
-    rest = [item.text for item in (*kept, *own) if not item.imports]
-    return "".join([about.text, "\nfrom __future__ import annotations\n\n", *imports, *rest])
+    used_names = frozenset[str]().union(*(statement.uses for statement in own))
+    while (
+        more := used_names.union(
+            *(statement.uses for statement in others if statement.defines & used_names)
+        )
+        - used_names
+    ):
+        used_names |= more
+    included = [statement for statement in others if statement.defines & used_names]
+    imports = sorted({statement.text for statement in included if statement.imports})
+    rest = [statement.text for statement in (*included, *own) if not statement.imports]
+    return "".join([docstring.text, "\nfrom __future__ import annotations\n\n", *imports, *rest])
 
 
 def command(path: Path, limit_s: int, *arguments: str) -> str:
-    """Shell command that runs the program of a file, for no longer than that."""
-    named = ["env", f"{RUN_VARIABLE}={run_name()}"] if run_name() else []
-    words = [*named, "python3", "-I", "-c", program(path), *arguments]
-    return f"timeout {limit_s} {shlex.join(words)}"
+    """Return the shell command that runs a module as a bundled script, for at most *limit_s*
+    seconds.
+    """
+    run_env = ["env", f"{RUN_VARIABLE}={run_name()}"] if run_name() else []
+    argv = [*run_env, "python3", "-I", "-c", program(path), *arguments]
+    return f"timeout {limit_s} {shlex.join(argv)}"
 
 
 @cache
 def _needed(path: Path) -> list[_Statement]:
-    """Imports, and all statements of this project's modules that it imports from."""
-    found: dict[_Statement, None] = {}
+    """Return a module's imports, and all statements of the project modules that it imports from."""
+    statements: dict[_Statement, None] = {}
     for node in ast.parse(path.read_text()).body:
         if not isinstance(node, ast.Import | ast.ImportFrom):
             continue
         module = getattr(node, "module", None) or ""
         if module.startswith("strongbox."):
             source = _PROJECT / f"{module.replace('.', '/')}.py"
-            found |= dict.fromkeys((*_needed(source), *_statements(source)[1:]))
+            statements |= dict.fromkeys((*_needed(source), *_statements(source)[1:]))
         elif module != "__future__":
             for alias in node.names:
                 text = (
                     f"from {module} import {alias.name}\n" if module else f"import {alias.name}\n"
                 )
-                found[_Statement(text, frozenset({alias.name}), frozenset(), imports=True)] = None
-    return [*found]
+                statements[_Statement(text, frozenset({alias.name}), frozenset(), imports=True)] = (
+                    None
+                )
+    return [*statements]
 
 
 def _evaluated(node: ast.AST) -> Iterator[ast.AST]:
-    """All in it but annotations: no program needs what only these name, nor can an older Python
-    make all of it."""
+    """Yield a node and its descendants, except annotations.
+
+    No program needs names that only annotations use, and an older Python could not define them all.
+    """
     yield node
     for name, value in ast.iter_fields(node):
         for item in value if isinstance(value, list) else [value]:
@@ -82,8 +94,8 @@ def _evaluated(node: ast.AST) -> Iterator[ast.AST]:
 
 @cache
 def _statements(path: Path) -> list[_Statement]:
-    """Without imports; the first one says what the module is for."""
-    text, found, end = path.read_text(), [], 0
+    """Return a module's top-level statements without its imports. The first is its docstring."""
+    text, statements, end = path.read_text(), [], 0
     lines = text.splitlines(keepends=True)
     for node in ast.parse(text).body:
         begin, end = end, node.end_lineno or 0
@@ -93,9 +105,9 @@ def _statements(path: Path) -> list[_Statement]:
         defined = {item.id for item in names if isinstance(item.ctx, ast.Store)}
         if isinstance(node, ast.ClassDef | ast.FunctionDef):
             defined = {node.name}
-        found.append(
+        statements.append(
             _Statement(
                 "".join(lines[begin:end]), frozenset(defined), frozenset(item.id for item in names)
             )
         )
-    return found
+    return statements

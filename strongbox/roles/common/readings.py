@@ -1,11 +1,11 @@
-"""What a run has read of its hosts, and when it has to ask again.
+"""Caches the results of queries to hosts for a run, and decides when they must be read again.
 
-A reading holds until an operation changes any host, or the operator was asked something: it is used
-again because nothing changed since, not because it is a few seconds old. Even so it is only ever a
-reason to leave something as it is: what decides on a change is read again right before it.
+A result is valid until an operation changes any host, or the operator was prompted: it is reused
+because nothing has changed, not because it is recent. Even so, a cached result only ever justifies
+leaving something alone. Anything that decides on a change is read again right before it.
 
-What a run will ask of a host is told at its start, and asked with one command when the first of it
-is needed.
+A run announces its queries to a host at its start. They are sent in one command when the first of
+them is needed.
 """
 
 from __future__ import annotations
@@ -29,19 +29,19 @@ T = TypeVar("T")
 
 @dataclass(frozen=True)
 class Question(Generic[T]):
-    """Something that is asked of a host with one command, which changes nothing.
+    """A read-only query to a host: a pyinfra fact with its arguments.
 
-    :param arguments: of the fact; two questions with the same ones are the same question.
+    :param arguments: the fact's arguments; two queries with the same ones are equal.
     """
 
     fact: type[FactBase[T | None]]
     arguments: Mapping[str, Any] = field(repr=False)
 
     def of(self, host: Any, **options: Any) -> T | None:
-        """What that host answers now. None when it did not.
+        """Run the query on a host, bypassing the cache. Return None if the host did not respond.
 
-        :param options: of pyinfra's, such as ``_ignore_errors``.
-        :raises Untold: with the reason, when a function there could not tell.
+        :param options: pyinfra's global arguments, such as ``_ignore_errors``.
+        :raises Untold: with the reason, if a probe failed on the host.
         """
         answer: T | Untold | None = host.get_fact(self.fact, **self.arguments, **options)
         if isinstance(answer, Untold):
@@ -50,27 +50,28 @@ class Question(Generic[T]):
 
 
 def question(function: Callable[..., T], *arguments: Any, blank: T) -> Question[T]:
-    """What a function returns that runs on the host, see `asking`.
+    """Return a query that calls a function on a host and has its return value as the result.
 
-    :param blank: what it would return on a new host.
+    :param blank: the result to assume for a new host, which has no Python yet.
     """
-    asked = Asked(function, arguments, blank)
-    return Question(Answer, {"asked": asked, "_stdin": Sent((asked,))})
+    probe = Asked(function, arguments, blank)
+    return Question(Answer, {"asked": probe, "_stdin": Sent((probe,))})
 
 
 @dataclass(frozen=True)
 class _Reading:
     question: Question[Any]
     answer: Any
-    step: object  # in which operation it was asked
+    step: object  # the operation in which it was read
 
 
 @dataclass
 class _Readings:
-    """
-    :param changing: the last operation that has changed a host. While it runs, one cannot tell
-        whether what is read is from before or after the change.
-    :param questions: how often the operator may have been asked something.
+    """The cached query results of one run, by host name.
+
+    :param changing: the last operation that has changed a host. Nothing is cached while it runs, as
+        a result could be from before or after the change.
+    :param questions: how often the operator may have been prompted.
     """
 
     of: dict[str, list[_Reading]] = field(default_factory=dict)
@@ -95,22 +96,25 @@ def _step() -> object:
 
 
 def _readings() -> _Readings:
-    found: _Readings | None = getattr(state, "strongbox_readings", None)
-    if found is None:
-        found = _Readings()
-        state.strongbox_readings = found  # type: ignore[attr-defined]
+    """Return the run's cache, emptied if the operator may have been prompted since its last use."""
+    cache: _Readings | None = getattr(state, "strongbox_readings", None)
+    if cache is None:
+        cache = _Readings()
+        state.strongbox_readings = cache  # type: ignore[attr-defined]
         state.add_callback_handler(_OthersChanges())  # type: ignore[no-untyped-call]
-    # pyinfra asks before it carries out a plan, and whether to go on without a host that failed;
-    # with -y it does neither, and then only the second is counted in vain.
-    asked = len(state.failed_hosts) + (state.is_executing and state.check_for_changes)
-    if asked != found.questions:
-        found.of.clear()
-        found.questions = asked
-    return found
+    # pyinfra prompts before it executes a plan, and before it goes on without a failed host. With
+    # -y it does neither; the second is still counted, which only costs a fresh read.
+    prompts = len(state.failed_hosts) + (state.is_executing and state.check_for_changes)
+    if prompts != cache.questions:
+        cache.of.clear()
+        cache.questions = prompts
+    return cache
 
 
 class _OthersChanges(BaseStateCallback):
-    """Ends readings after operations that do not call `forget`, as pyinfra's own in a deploy."""
+    """Clears the cache after operations that do not call `forget`, such as pyinfra's own in a
+    deploy.
+    """
 
     @staticmethod
     def operation_end(of: Any, operation: str) -> None:
@@ -120,66 +124,71 @@ class _OthersChanges(BaseStateCallback):
 
     @staticmethod
     def operation_host_success(_state: Any, of: Any, operation: str, _retries: int = 0) -> None:
-        if of.executing_op_hash != operation:  # within another one, whose end comes too late
+        # a nested operation: the outer one would end too late
+        if of.executing_op_hash != operation:
             _readings().of.clear()
 
 
 def expect(*questions: Question[Any]) -> None:
-    """Tells what the run will ask of the present host before it changes anything."""
+    """Announce the queries for the current host that precede any change, so that one command runs
+    them all.
+    """
     _readings().expected[host.name] = questions
 
 
 def recall(question: Question[T], name: str = "") -> T | None:
-    """What a host has answered since the last change, or answers now. None when it could not tell.
+    """Return a query's cached result, or run the query if there is none. None means it could not be
+    read.
 
-    :param name: of the host; the present one's when there is none.
+    :param name: the host; by default the current one.
     """
     name = name or host.name
-    readings = _readings()
-    with readings.locks.setdefault(name, RLock()):
-        if (found := readings.find(name, question)) is None and not readings.changed:
-            _ask_together(name, question, readings)
-            found = readings.find(name, question)
-        if found is None:
+    cache = _readings()
+    with cache.locks.setdefault(name, RLock()):
+        if (entry := cache.find(name, question)) is None and not cache.changed:
+            _ask_together(name, question, cache)
+            entry = cache.find(name, question)
+        if entry is None:
             return ask(question, name)
-    answer: T | None = found.answer
+    answer: T | None = entry.answer
     return answer
 
 
 def read(question: Question[T], name: str = "") -> T | None:
-    """What a host answers right before it is changed. None when it could not tell.
+    """Return a query's result as of the current operation, to decide on a change. None means
+    unreadable.
 
-    While the run is planned nothing is about to change, so this is the same as `recall`.
+    During planning nothing is about to change, so this is the same as `recall`.
     """
     name = name or host.name
-    found = _readings().find(name, question)
-    if not state.is_executing or found is None or found.step == _step():
+    entry = _readings().find(name, question)
+    if not state.is_executing or entry is None or entry.step == _step():
         return recall(question, name)
     return ask(question, name)
 
 
 def remembered(question: Question[T]) -> T | None:
-    """What the present host has answered since the last change. It is not asked."""
-    found = _readings().find(host.name, question)
-    return found.answer if found else None
+    """Return the current host's cached result of a query, or None. It never contacts the host."""
+    entry = _readings().find(host.name, question)
+    return entry.answer if entry else None
 
 
 def held(function: Callable[..., T], name: str = "") -> list[T]:
-    """What a host has told by that function, whatever its arguments were.
+    """Return all of a host's cached results of a probe function, whatever its arguments were.
 
-    :param name: of the host; the present one's when there is none.
+    :param name: the host; by default the current one.
     """
-    found = _readings().of.get(name or host.name, ())
+    entries = _readings().of.get(name or host.name, ())
     return [
-        item.answer
-        for item in found
-        for it in _functions([item.question])
-        if it.function is function
+        entry.answer
+        for entry in entries
+        for probe in _functions([entry.question])
+        if probe.function is function
     ]
 
 
 def forget() -> None:
-    """Called by every operation that is about to change a host."""
+    """Discard all cached results. Every operation that is about to change a host must call this."""
     if state.is_executing:
         readings = _readings()
         readings.of.clear()
@@ -187,21 +196,23 @@ def forget() -> None:
 
 
 def ask(question: Question[T], name: str) -> T | None:
-    """What a host answers now, whatever it has said before. None when it could not tell."""
+    """Run a query on the named host now, and cache the result. None means it could not be read."""
     answer = question.of(inventory.get_host(name))
     _readings().keep(name, question, answer)
     return answer
 
 
 def _ask_together(name: str, question: Question[Any], readings: _Readings) -> None:
-    """Asks all that is expected of a host and not known, when the question is one of that."""
+    """If the query was announced, run all of the host's announced and uncached queries in one
+    command.
+    """
     expected = readings.expected.get(name, ())
     missing = [item for item in expected if readings.find(name, item) is None]
     if question in missing and len(missing) > 1:
         missing.sort(key=lambda item: item.fact is not Answer)
-        sent = Sent(asked) if (asked := _functions(missing)) else None
-        found = inventory.get_host(name).get_fact(Together, questions=missing, _stdin=sent)
-        for item, answer in zip(missing, found or (), strict=False):
+        payload = Sent(probes) if (probes := _functions(missing)) else None
+        results = inventory.get_host(name).get_fact(Together, questions=missing, _stdin=payload)
+        for item, answer in zip(missing, results or (), strict=False):
             readings.keep(name, item, answer)
 
 
@@ -210,16 +221,16 @@ def _functions(questions: Sequence[Question[Any]]) -> list[Asked[Any]]:
 
 
 class Together(FactBase[list[Any] | None]):
-    """
-    The answers to several questions; None in place of one that is not whole or not understood,
-    which is then asked by itself and says why.
+    """The pyinfra fact that runs several queries in one command.
 
-    + questions: first those that functions answer, all of them in one process of Python, which
-      takes what is sent; then those that have facts, whose output has no empty lines that count
+    An incomplete or unparsable result becomes None. That query is later run alone, and reports why.
+
+    + questions: first the probes, which run in one Python process that reads stdin; then other
+    facts, whose output must not depend on empty lines
     """
 
-    # How many lines there are goes before them, so none of them can pass for another answer's. The
-    # shell counts, which takes no process.
+    # Each result is preceded by its number of lines, so that no line can pass for another result's.
+    # The shell does the counting, which needs no extra process.
     _ONE = "set -- $(unset IFS; set +f\n", "\n); echo $#; [ $# = 0 ] || printf '%s\\n' \"$@\"\n"
 
     @override
@@ -247,13 +258,13 @@ class Together(FactBase[list[Any] | None]):
             rest = rest[count + 1 :]
         if rest or len(parts) != len(self.facts) + bool(self.asked):
             return None
-        found: list[Any] = []
+        results: list[Any] = []
         if self.asked:
-            told = answers(self.asked, parts.pop(0)) or [None] * len(self.asked)
-            found += (None if isinstance(item, Untold) else item for item in told)
+            probe_results = answers(self.asked, parts.pop(0)) or [None] * len(self.asked)
+            results += (None if isinstance(item, Untold) else item for item in probe_results)
         for fact, lines in zip(self.facts, parts, strict=True):
             try:
-                found.append(fact.process(lines))
+                results.append(fact.process(lines))
             except FactProcessError:
-                found.append(None)
-        return found
+                results.append(None)
+        return results

@@ -1,9 +1,9 @@
 """Masks secrets in configuration text before it is shown.
 
 An old file is masked on its host, so that its secrets never travel to the operator's machine, where
-``-vvv`` would print them; the new one there. What follows the name of a secret is masked to the end
-of its line, whatever stands between the two, and through all lines that backslashes continue:
-masking too much costs a line of a diff.
+``-vvv`` would print them. The new file is masked on the operator's machine. Whatever follows a
+secret's name is masked to the end of the line, with any separator and through continuation lines:
+masking too much only costs a line of a diff.
 """
 
 from __future__ import annotations
@@ -21,25 +21,25 @@ _HIDDEN = (
     "|salt|hmac|user_|user[.]info)"
 )
 _ASSIGNED = r"[ \t]*[=:][ \t]*"
-# Where a secret is kept is worth reading in a diff: a reference that Kafka resolves, or a path
-# under a name that says so. Any other value that starts with '/' may well be base64.
+# A secret's location is worth showing in a diff: a config provider reference, or a path under a
+# name that marks it as one. Any other value that starts with '/' may well be base64.
 _REFERENCE = rf"({_HIDDEN}{_NAME}*)({_ASSIGNED}[$]\{{(dir|env|file):{_NAME}*)(:{_NAME}*)?\}}\Z"
 _QUOTES = "\"'"
 _PATH = rf"(path|location|file|dir|folder)({_ASSIGNED}/{_NAME}*)([\s{_QUOTES}]|\Z)"
-# Set behind each name in both, so that the rule for values finds no separator there.
+# Inserted after the names in both patterns, so that `_VALUE` finds no separator there.
 _KEPT = r"\x01"
 _VALUE = rf"({_HIDDEN}{_NAME}*)([{_QUOTES}]?{_ASSIGNED}|[ \t]+|[^A-Za-z0-9_./{_KEPT}-]).*"
 _CONTINUED = r"\\\Z"
 _KEY_BEGINS = "-----BEGIN [A-Z0-9 ]*PRIVATE KEY"
 _KEY_ENDS = r"-----END [A-Z0-9 ]*PRIVATE KEY[^\n]*\Z"
-# Secrets that one can tell without a name: in addresses, and tokens.
+# Secrets that are recognisable without a name: credentials in URLs, and tokens.
 _FORMS = (
     (r"(://|jdbc:)\S*@", rf"\1{MASK}@"),
     (r"(://[^\s?]*[?])\S+", rf"\1{MASK}"),
     (r"(^|[^a-z])(bearer[ \t]+)\S+", rf"\1\2{MASK}"),
     (r"(eyJ|AKIA|ASIA|AGE-SECRET-KEY-|hv[bs][.])[A-Za-z0-9._-]{12,}", MASK),
 )
-# What is replaced by what. In the numbers the groups within _HIDDEN count.
+# Patterns and their replacements. The group numbers include the groups within _HIDDEN.
 _RULES = (
     (_KEPT, ""),
     (_REFERENCE, rf"\1{_KEPT}\4{_KEPT}\6{_KEPT}}}"),
@@ -70,7 +70,7 @@ def _unfinished(lines: bytes) -> bool:
 
 
 def mask(text: bytes) -> bytes:
-    """The text with the value of each secret replaced by ``********``."""
+    """Return configuration text with the value of each secret replaced by ``********``."""
     if not text:
         return text
     masked = []
@@ -85,7 +85,9 @@ def mask(text: bytes) -> bytes:
 
 
 def mask_forms(text: str) -> str:
-    """Prose without secrets that need no name to be told."""
+    """Mask the secrets in prose that are recognisable by their form: tokens, and credentials in
+    URLs.
+    """
     data = text.encode(errors="surrogateescape")
     for pattern, replacement in _rules[-len(_FORMS) - 1 : -1]:
         data = pattern.sub(replacement, data)

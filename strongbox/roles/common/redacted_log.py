@@ -1,4 +1,4 @@
-"""What a Java service needs so that its log is redacted. Pure: no pyinfra, no host."""
+"""Renders the log4j configuration and unit commands that redact a Java service's log. Pure."""
 
 from __future__ import annotations
 
@@ -14,14 +14,14 @@ PATTERN = "[%d] %p %m (%c)%n"
 
 @dataclass(frozen=True)
 class RedactedLog:
-    """What a unit and its log4j.properties name, for log4j 1.2 and reload4j; see `Log4j2`.
+    """Renders a service's redacted logging for log4j 1.2 and reload4j; see also `Log4j2`.
 
     :param unit: without ``.service``.
-    :param directory: has the classes that redact, ``launch`` and ``prove``.
+    :param directory: holds the redacting classes, and the scripts ``launch`` and ``prove``.
     :param digest: what each appender records at its start, once it has shown that it redacts.
-    :param pinned: the least level that each of these loggers may ever write.
-    :param file_mib: size at which a log file is closed and the next begun.
-    :param files: closed files that are kept of each log.
+    :param pinned: the lowest level that each of these loggers may ever write.
+    :param file_mib: the size at which a log file is rotated.
+    :param files: how many rotated files of each log are kept.
     """
 
     _appenders: ClassVar[str] = "log4j.appender."
@@ -34,31 +34,34 @@ class RedactedLog:
 
     @property
     def launch(self) -> str:
-        """Runs a Java command, and keeps what it prints with the logs, whose folder comes first."""
+        """The path of the script that runs a Java command and keeps its output with the logs.
+
+        Its first argument is the log folder.
+        """
         return f"{self.directory}/launch"
 
     @property
     def prove(self) -> str:
-        """Fails when the process that was just started does not redact; for ExecStartPost.
+        """The ExecStartPost command that fails if the process just started does not redact its log.
 
-        The path of its log4j.properties comes after it.
+        The path of its log4j.properties must follow.
         """
         return f"{self.directory}/prove {self.digest}"
 
     @property
     def started_with(self) -> dict[str, str]:
-        """What is recorded of a running process that redacts in every appender."""
+        """The digest that is recorded for a running process that redacts in every appender."""
         return {"redaction": self.digest}
 
     def option(self, path: str) -> str:
-        """The option by which Java logs as the log4j.properties at *path* says."""
+        """Return the JVM option that selects the log4j.properties at *path*."""
         return f"-Dlog4j.configuration=file:{path}"
 
     def logger(self, name: str, level: str, appender: str = "") -> str:
-        """The lines of a log4j.properties for a logger.
+        """Return the lines of a log4j.properties that configure a logger.
 
-        :param name: empty for the one above all others.
-        :param appender: where it writes to, and a named one to no other.
+        :param name: empty for the root logger.
+        :param appender: the appender that it writes to. A named logger then writes to no other.
         """
         to = f"{level}, {appender}" if appender else level
         if not name:
@@ -68,14 +71,16 @@ class RedactedLog:
 
     @staticmethod
     def levels(config: Mapping[str, str]) -> dict[str, str]:
-        """Of the loggers in a log4j.properties, by name; ``root`` is that of all others."""
+        """Return the level of each logger in a log4j.properties, by name; ``root`` is the root
+        logger.
+        """
         prefix = "log4j.logger."
         own = {key.removeprefix(prefix): to for key, to in config.items() if key.startswith(prefix)}
         own["root"] = config["log4j.rootLogger"]
         return {name: to.partition(",")[0].strip() for name, to in own.items()}
 
     def appender(self, name: str, path: str, pattern: str = PATTERN) -> str:
-        """The lines of a log4j.properties that write a log to *path*.
+        """Return the lines of a log4j.properties for a redacting appender that writes to *path*.
 
         With another layout or none, nothing is written or the unit does not start.
         """
@@ -91,7 +96,7 @@ class RedactedLog:
         })  # fmt: skip
 
     def terminal(self, name: str, pattern: str) -> str:
-        """The lines of a log4j.properties by which a tool tells its user."""
+        """Return the lines of a log4j.properties for a command-line tool's appender to stderr."""
         return self._appender(name, {
             "": "org.apache.log4j.ConsoleAppender",
             ".target": "System.err",
@@ -108,19 +113,21 @@ class RedactedLog:
 
 
 class Log4j2(RedactedLog):
-    """The same for log4j 2, whose file has the same name."""
+    """Renders a service's redacted logging for log4j 2. The file is named log4j.properties here
+    too.
+    """
 
     _appenders = "appender."
 
     @override
     def option(self, path: str) -> str:
-        # Without that file it would log errors to the console, as they are.
+        # If that file is missing, log4j would otherwise write unredacted errors to the console.
         return f"-Dlog4j2.level=OFF -Dlog4j2.configurationFile=file:{path}"
 
     @override
     def logger(self, name: str, level: str, appender: str = "") -> str:
         if not name:
-            # Its own hook would end the log before the service has ended.
+            # log4j's shutdown hook would close the log before the service has stopped.
             return f"packages=strongbox\nshutdownHook=disable\nrootLogger={level}, {appender}"
         key = f"logger.{name.replace('.', '-')}"
         alone = f"\n{key}.additivity=false\n{key}.appenderRef.0.ref={appender}" if appender else ""

@@ -1,9 +1,9 @@
-"""Carries requests from the operator's machine to the cluster's brokers, and their answers back.
+"""Relays Kafka requests from the operator's machine to the brokers, and their responses back.
 
-Runs on a broker, as root: ``python3 -I -c THIS QUESTION``, see `roles.common.programs`. The
-question is that of `roles.common.brokers`. Frames come on stdin, by server:
-``{"HOST:PORT": [FRAME, …]}`` in base64; their answers are printed in the same way, or in place of a
-server's a text that says why there are none.
+Runs on a broker, as root: ``python3 -I -c THIS QUESTION``, see `roles.common.programs`. QUESTION is
+that of `roles.common.brokers`. Frames come on stdin, by server: ``{"HOST:PORT": [FRAME, …]}`` in
+base64. The responses are printed in the same form, with an error text in place of a failed server's
+list.
 """
 
 from __future__ import annotations
@@ -22,7 +22,7 @@ _AT_ONCE = 16
 def main(question: dict[str, Any]) -> None:
     frames = json.loads(sys.stdin.read())
 
-    def answers(server: str) -> list[str] | str:
+    def relay_to(server: str) -> list[str] | str:
         try:
             with identified(question)(server) as ask:
                 return [
@@ -33,7 +33,7 @@ def main(question: dict[str, Any]) -> None:
             return f"{server}: {getattr(error, 'strerror', None) or error}"
 
     with ThreadPoolExecutor(_AT_ONCE) as pool:
-        print(json.dumps(dict(zip(frames, pool.map(answers, frames)))))
+        print(json.dumps(dict(zip(frames, pool.map(relay_to, frames)))))
 
 
 if __name__ == "__main__":

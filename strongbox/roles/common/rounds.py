@@ -21,10 +21,10 @@ SPARE_STEPS = 2
 
 
 class Rounds:
-    """The batches of one service in one run, shared by all hosts.
+    """The restart batches of one service in one run, shared by all hosts.
 
-    :param most: hosts in a batch.
-    :param placement: as it was when the run was planned.
+    :param most: the maximum number of hosts in a batch.
+    :param placement: the replica placement when the run was planned.
     :param look: returns the placement now, or None if it is unknown.
     :param refuses: returns why these hosts cannot be stopped together now, or an empty string.
     """
@@ -84,18 +84,20 @@ class Rounds:
                 f"{few(names)}: left out, as replicas or the leader moved during the run, which "
                 "now needs more batches than it planned: run the same command again"
             )
-        # Where the placement is unknown, the plan stands and the safety check refuses it.
+        # If the placement is unknown, keep the plan: the health check then refuses the batch.
         if placement := self._look():
             self._left = revised(self._left, self._servers, placement, self._most)
         batch, *self._left = self._left
         return batch
 
     def gate(self, step: int) -> None:
-        """Check the whole batch. Each of its hosts calls this right before it stops its service.
+        """Run the health check for a whole batch. Each of its hosts calls this right before it
+        stops.
 
         Hosts that call while a check is running share its result. Any later host checks again.
 
-        :raises OperationError: if the batch cannot be spared; from then on for all its hosts.
+        :raises OperationError: if the cluster cannot do without the batch; from then on for all its
+            hosts.
         """
         finished = self._checks
         with self._checking:

@@ -1,4 +1,6 @@
-"""Refuses hosts whose own rules would keep a service from its work, with what to do about each."""
+"""Refuses hosts whose security policy would keep a service from working, and says how to fix each
+rule.
+"""
 
 from __future__ import annotations
 
@@ -13,7 +15,7 @@ from strongbox.roles.common.operations import known, refuse
 from strongbox.roles.common.part import Part
 from strongbox.roles.common.readings import Question, question, recall
 
-#: Beside those that are declared, a folder with programs that services read.
+#: A folder with programs that services read, in addition to the declared ones.
 _PROGRAMS = "/usr/local/lib"
 _ALLOW_USER_NAMESPACES = (
     "run echo user.max_user_namespaces=64 | sudo tee /etc/sysctl.d/zz-user-namespaces.conf && "
@@ -22,50 +24,55 @@ _ALLOW_USER_NAMESPACES = (
 
 
 def refusals(seen: Rules, with_pkcs12: bool, is_worker: bool = False) -> list[str]:
-    """Return one refusal for each rule.
+    """Return a message, with the fix, for each restriction that blocks the host's service.
 
-    :param with_pkcs12: whether ``tls_store_type`` asks for such stores.
+    :param with_pkcs12: whether ``tls_store_type`` asks for PKCS#12 stores.
     :param is_worker: whether the host has a store that is PKCS#12 regardless of that setting.
     """
-    found = []
+    messages = []
     if seen.closed:
         ports = " ".join(f"--add-port={port}/tcp" for port in seen.closed)
-        found.append(
+        messages.append(
             f"firewalld blocks port {', '.join(map(str, seen.closed))}: run sudo firewall-cmd "
             f"--permanent {ports} && sudo firewall-cmd --reload"
         )
     if seen.unread:
-        found.append(
+        messages.append(
             f"fapolicyd denies services access to programs in {', '.join(seen.unread)}: add the "
             "rules from `strongbox help systems`"
         )
     if seen.no_folders:
-        found.append(
+        messages.append(
             "SELinux prevents systemd from creating a service's directories: run sudo setsebool -P "
             "init_create_dirs on"
         )
     if seen.no_user_namespaces and not seen.running:
-        found.append(
+        messages.append(
             "user.max_user_namespaces is 0, but the service's sandbox needs a user namespace: "
             f"{_ALLOW_USER_NAMESPACES}"
         )
     if seen.fips and is_worker:
-        found.append(
+        messages.append(
             "the host is in FIPS mode, in which OpenSSL cannot read PKCS#12 stores, and Kafka "
             "Connect accepts no PEM store for its REST port: use a host that is not in FIPS mode "
             "for this worker"
         )
     elif seen.fips and with_pkcs12:
-        found.append(
+        messages.append(
             "the host is in FIPS mode, in which OpenSSL cannot read PKCS#12 stores: set "
             "tls_store_type = 'pem'"
         )
-    return found
+    return messages
 
 
 class OwnRules(Part):
+    """Prechecks that firewalld, fapolicyd, SELinux, FIPS mode and the kernel let the
+    service work.
+    """
+
     @property
     def _question(self) -> Question[Rules]:
+        """The query for the host's restrictions on its service."""
         ports = sorted({item.port for item in self.here.listeners})
         folders = [SOFTWARE, self.here.node.common.base_dir, _PROGRAMS]
         return question(rules, ports, folders, self.here.node.unit, blank=Rules())
@@ -79,14 +86,14 @@ class OwnRules(Part):
         return (self._refuse,)
 
     def _refuse(self) -> None:
-        seen = known(
+        restrictions = known(
             recall(self._question), "the host's firewalld, fapolicyd, SELinux and FIPS settings"
         )
-        if seen.no_user_namespaces and seen.running:
+        if restrictions.no_user_namespaces and restrictions.running:
             logger.warning(
                 f"{self.here.name}: user.max_user_namespaces is 0, so {self.here.node.unit} will "
                 f"not start again once it stops: {_ALLOW_USER_NAMESPACES}"
             )
         is_worker = any(store.pkcs12 for store in self.here.certificates.stores.values())
-        if found := refusals(seen, self.here.node.tls.store_type == "pkcs12", is_worker):
-            raise refuse(f"\n    {self.here.name}: ".join(found))
+        if messages := refusals(restrictions, self.here.node.tls.store_type == "pkcs12", is_worker):
+            raise refuse(f"\n    {self.here.name}: ".join(messages))

@@ -18,7 +18,7 @@ _LONGEST_RUN_WORD = 100  # brokers keep 250 characters of a client ID
 
 
 def run_name() -> str:
-    """Return ``OPERATOR:DEPLOY``, or nothing outside a run."""
+    """Return the current run's ``OPERATOR:DEPLOY``, or an empty string outside a run."""
     return os.environ.get(RUN_VARIABLE, "")
 
 

@@ -1,4 +1,4 @@
-"""Logs in to Kafka with a password, which the broker does not get to see (RFC 5802)."""
+"""A SASL/SCRAM client for Kafka (RFC 5802): it logs in without sending the password."""
 
 from __future__ import annotations
 
@@ -10,8 +10,8 @@ import secrets
 
 from strongbox.roles.common.frames import AUTHENTICATE, HANDSHAKE, Ask, FrameError
 
-REFUSED = 58  # what a login fails with
-_LEAST = 4096  # iterations; with fewer, whoever poses as a broker could guess the password
+REFUSED = 58  # SASL_AUTHENTICATION_FAILED
+_LEAST = 4096  # iterations; with fewer, a fake broker could guess the password
 
 
 def _hash(mechanism: str) -> str:
@@ -23,36 +23,38 @@ def salted(mechanism: str, password: str, salt: bytes, iterations: int) -> bytes
 
 
 def log_in_by(ask: Ask, mechanism: str) -> None:
-    """Begins to log in.
+    """Begin a SASL login by proposing a mechanism.
 
-    :raises FrameError: when the mechanism is refused, with those that are taken.
+    :raises FrameError: if the mechanism is refused, listing the supported ones.
     """
-    found = HANDSHAKE(ask, mechanism)
-    if found["result"]:
-        raise FrameError(", ".join(found["mechanisms"]), found["result"])
+    response = HANDSHAKE(ask, mechanism)
+    if response["result"]:
+        raise FrameError(", ".join(response["mechanisms"]), response["result"])
 
 
 def log_in_as(ask: Ask, name: str, mechanism: str, password: str) -> None:
-    """
-    :raises OSError, FrameError: when the broker does not let that user in, or is none.
+    """Log in to a broker with SCRAM, and verify the broker's signature.
+
+    :raises OSError, FrameError: if the login is refused, or the server fails to prove that it is a
+        broker.
     """
     log_in_by(ask, mechanism)
     nonce = secrets.token_urlsafe(24)
-    first = f"n={name.replace('=', '=3D').replace(',', '=2C')},r={nonce}"
-    said = AUTHENTICATE(ask, f"n,,{first}")["login"].decode(errors="replace")
-    told = re.fullmatch(rf"r=({nonce}[^,]+),s=([^,]+),i=(\d+)(,.*)?", said)
-    if not told or int(told[3]) < _LEAST:
+    client_first = f"n={name.replace('=', '=3D').replace(',', '=2C')},r={nonce}"
+    server_first = AUTHENTICATE(ask, f"n,,{client_first}")["login"].decode(errors="replace")
+    challenge = re.fullmatch(rf"r=({nonce}[^,]+),s=([^,]+),i=(\d+)(,.*)?", server_first)
+    if not challenge or int(challenge[3]) < _LEAST:
         raise FrameError(
             "the server's SCRAM challenge has the wrong nonce or too few iterations, so it may "
             "not be a real broker"
         )
     digest = _hash(mechanism)
-    key = salted(mechanism, password, base64.b64decode(told[2]), int(told[3]))
-    last = f"c=biws,r={told[1]}"
-    whole = f"{first},{said},{last}".encode()
-    proof = base64.b64encode(_proof(digest, key, whole)).decode()
-    server = hmac.digest(hmac.digest(key, b"Server Key", digest), whole, digest)
-    signed = AUTHENTICATE(ask, f"{last},p={proof}")["login"].partition(b",")[0]
+    key = salted(mechanism, password, base64.b64decode(challenge[2]), int(challenge[3]))
+    client_final = f"c=biws,r={challenge[1]}"
+    auth_message = f"{client_first},{server_first},{client_final}".encode()
+    proof = base64.b64encode(_proof(digest, key, auth_message)).decode()
+    server = hmac.digest(hmac.digest(key, b"Server Key", digest), auth_message, digest)
+    signed = AUTHENTICATE(ask, f"{client_final},p={proof}")["login"].partition(b",")[0]
     if not hmac.compare_digest(signed, b"v=" + base64.b64encode(server)):
         raise FrameError("the server's SCRAM signature is wrong, so it may not be a real broker")
 

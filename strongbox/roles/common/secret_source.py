@@ -1,7 +1,7 @@
-"""Reads a secret on the operator's machine from a file or from what a command prints.
+"""Reads a secret on the operator's machine, from a file or from a command's output.
 
-No error shows the secret, what a command printed, or a command's arguments. Each starts with
-*what*, the secret's name for people, such as ``passphrase``.
+No error shows the secret, a command's output, or its arguments. Each error starts with *what*, the
+secret's name in messages, such as ``passphrase``.
 """
 
 from __future__ import annotations
@@ -16,17 +16,17 @@ from pathlib import Path
 from strongbox.roles.common.errors import OperatorError
 from strongbox.roles.common.text import decode, trim
 
-LONGEST = 16 * 1024  # bytes; more is the wrong file
+LONGEST = 16 * 1024  # bytes; anything longer is the wrong file
 _COMMAND_TIMEOUT = 300  # seconds; a person may have to touch a token or answer a prompt
 
 
 class SecretError(OperatorError):
-    """No usable secret; the message is one line with what to do."""
+    """A secret could not be read, or is unusable. The message is one line with the fix."""
 
 
 @dataclass(frozen=True, repr=False)
 class Secret:
-    """A secret whose text shows only where it is used."""
+    """A secret string that prints as asterisks; only `reveal` returns its value."""
 
     _value: str
 
@@ -41,7 +41,9 @@ class Secret:
 
 @dataclass(frozen=True)
 class Source:
-    """Where a secret is kept: a file, what a command (argv) prints, or an environment variable."""
+    """The source of a secret: a file, the output of a command (argv), or an environment
+    variable.
+    """
 
     file: str = ""
     command: tuple[str, ...] = ()
@@ -52,7 +54,7 @@ class Source:
         return f"{type(self).__name__}({self})"
 
     def __str__(self) -> str:
-        """For messages, such as ``file ca.pass``."""
+        """Describe the source for messages, such as ``file ca.pass``."""
         if self.file:
             return f"file {self.file}"
         if self.command:
@@ -61,9 +63,9 @@ class Source:
 
 
 def argv(command: str | tuple[str, ...]) -> tuple[str, ...]:
-    """A command as argv; text is split the way a shell would, but no shell runs it.
+    """Return a command as argv. Text is split the way a shell would, but no shell runs it.
 
-    :raises ValueError: for unbalanced quotes or nothing to run.
+    :raises ValueError: for unbalanced quotes or an empty command.
     """
     try:
         words = tuple(shlex.split(command)) if isinstance(command, str) else command
@@ -77,9 +79,11 @@ def argv(command: str | tuple[str, ...]) -> tuple[str, ...]:
 
 
 def command_words(value: object) -> object:
-    """For a setting that holds a command: text or a list of words becomes argv.
+    """Convert a setting that holds a command, as text or a list of words, to argv.
 
-    :raises ValueError: as `argv`; what is neither is returned as it is, for the type's own check.
+    Any other type is returned unchanged, for the field's own type check.
+
+    :raises ValueError: as `argv` does.
     """
     if isinstance(value, list | tuple):
         if not all(isinstance(word, str) for word in value):
@@ -89,15 +93,15 @@ def command_words(value: object) -> object:
 
 
 def from_file(path: Path, what: str, *, regular: bool = False) -> bytes:
-    """The content of a file that nobody else can read.
+    """Return the content of a secret's file, which no other user may be able to read.
 
-    :param path: ``~`` in front is the home of whoever runs this.
-    :param regular: also refuses what is no regular file of this process's own user.
-    :raises SecretError:
+    :param path: a leading ``~`` is the current user's home.
+    :param regular: also require a regular file that the current user owns.
+    :raises SecretError: if the file is unreadable, exposed, empty or too long.
     """
     path = path.expanduser()
     try:
-        # Without O_NONBLOCK a named pipe that nobody writes to would hold the run.
+        # Without O_NONBLOCK, a named pipe without a writer would block the run.
         flags = os.O_RDONLY | os.O_CLOEXEC | (os.O_NONBLOCK if regular else 0)
         descriptor = os.open(path, flags)
         try:
@@ -141,9 +145,9 @@ def _check_file(path: Path, what: str, found: os.stat_result, regular: bool) -> 
 
 
 def from_command(command: tuple[str, ...], what: str) -> bytes:
-    """What a command prints; it runs without a shell.
+    """Run a command without a shell, and return its output, the secret.
 
-    :raises SecretError:
+    :raises SecretError: if it cannot be run, fails or times out.
     """
     program = command[0]
     try:
@@ -179,25 +183,26 @@ def text(
     errors: str = "strict",
     word: bool = False,
 ) -> str:
-    """What a command prints, or else a file holds, without what editors put around it.
+    """Return a secret from the command, or else the file, without surrounding whitespace or
+    byte-order marks.
 
-    :param errors: as of `text.decode`.
-    :param word: also refuses what is not one word of ASCII, as a token is.
-    :raises SecretError:
+    :param errors: as for `bytes.decode`.
+    :param word: also require a single word of printable ASCII, as for a token.
+    :raises SecretError: if it cannot be read, or is empty or malformed.
     """
     data = from_command(command, what) if command else from_file(Path(file), what, regular=regular)
-    where = Source("" if command else file, command)
+    source = Source("" if command else file, command)
     try:
-        found = trim(decode(data, errors))
+        secret = trim(decode(data, errors))
     except ValueError as error:
-        raise SecretError(f"{what} {where} {error}") from None
-    if not found:
+        raise SecretError(f"{what} {source} {error}") from None
+    if not secret:
         raise SecretError(
-            f"{what} {where} is empty: it must {'print' if command else 'contain'} the secret"
+            f"{what} {source} is empty: it must {'print' if command else 'contain'} the secret"
         )
-    if word and not (found.isascii() and found.isprintable() and " " not in found):
+    if word and not (secret.isascii() and secret.isprintable() and " " not in secret):
         raise SecretError(
-            f"{what} {where} must be one word of printable ASCII: remove everything but the "
+            f"{what} {source} must be one word of printable ASCII: remove everything but the "
             "secret itself"
         )
-    return found
+    return secret

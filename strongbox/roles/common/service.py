@@ -1,30 +1,34 @@
-"""A systemd service: what runs, what it was started with, and the commands that change that."""
+"""Shell commands that start a systemd service, and wait until it is ready or has loaded
+new stores.
+"""
 
 from __future__ import annotations
 
 from pyinfra.api.command import StringCommand
 
 from strongbox.roles.common.host.service import RENEWED, STORES
-from strongbox.roles.common.host.service import Service as Service  # where others import it from
+from strongbox.roles.common.host.service import Service as Service  # re-exported
 from strongbox.roles.common.java_host import unmounted
 from strongbox.roles.common.operations import Commands
 from strongbox.roles.common.waiting import WaitCommand
 
-#: Shell for the seconds since the host has booted: nobody sets that clock.
+#: Shell for the seconds since boot, a clock that cannot be set.
 UPTIME = "$(cut -d . -f 1 /proc/uptime)"
 _READ_CLOCK = "IFS=. read -r now _ </proc/uptime"  # the same, without a process
 
 
 def renewed_command(unit: str, digest: str, timeout_s: float) -> StringCommand:
-    """Waits until the process says that it uses the stores that are on disk, or why it does not.
+    """Return a command that waits until the process reports that it uses the stores on disk.
 
-    :param digest: shell command that prints one SHA-256 over them.
+    The command fails if the process reports that it refused them, or after the timeout.
+
+    :param digest: a shell command that prints one SHA-256 over the stores.
     """
-    said = f"/run/strongbox-{unit}/stores"  # systemd makes the folder anew at each start
+    status_file = f"/run/strongbox-{unit}/stores"  # systemd recreates the folder at each start
     return WaitCommand(
         f"ends=$(({UPTIME} + {timeout_s:.0f})); stores=$({digest}); "
-        f'until timeout 5 grep -qsx "{RENEWED} $stores" {said}; do '
-        f'why=$(timeout 5 sed -n "s/^refused $stores //p" {said} 2>/dev/null | head -n 1 | '
+        f'until timeout 5 grep -qsx "{RENEWED} $stores" {status_file}; do '
+        f'why=$(timeout 5 sed -n "s/^refused $stores //p" {status_file} 2>/dev/null | head -n 1 | '
         "tr -cd '[:print:]' | cut -c 1-300); "
         f'if [ -n "$why" ] || [ {UPTIME} -ge $ends ]; then '
         f'echo "$(uname -n): {unit} does not use the certificates on disk: '
@@ -36,11 +40,11 @@ def renewed_command(unit: str, digest: str, timeout_s: float) -> StringCommand:
 
 
 def record_stores_command(unit: str, digest: str) -> StringCommand:
-    """Writes down that the running process uses the stores that are on disk now.
+    """Return a command that records that the running process uses the stores now on disk.
 
-    With the rights of the unit's user, who has its name, as the folder is its own.
+    It writes as the service's user, who has the unit's name and owns the folder.
 
-    :param digest: shell command that prints one SHA-256 over them.
+    :param digest: a shell command that prints one SHA-256 over the stores.
     """
     path = f"/run/strongbox-{unit}/started-with"
     return StringCommand(
@@ -50,9 +54,9 @@ def record_stores_command(unit: str, digest: str) -> StringCommand:
     )
 
 
-# A host that is busy, or slow, needs longer for the same start. So when the time is over a process
-# that still works is waited for: the same one as before, with a quarter of a processor since. One
-# that is started again and again is not, nor one that would work for ever.
+# A busy or slow host needs longer for the same start. So after the timeout, a process is still
+# waited for if it has the same PID and used a quarter of a CPU since the last check. A crash loop
+# is not, and the wait has an upper limit.
 _WAIT = """\
 {clock}; began=$now; looked=$began; asked=0; pid=; used=0; works=; why=
 until {ready}; do
@@ -73,12 +77,12 @@ journalctl --no-pager --quiet --output cat --lines 5 -u {unit}.service >&2
 echo "$(uname -n): {unit} ${{failed:-did not come back within {timeout_s} s$why}}: {hint}" >&2
 exit 1; fi
 sleep 0.4; done"""
-_TICKS = 100  # a second, in which Linux tells processes' time on every machine
+_TICKS = 100  # per second: the unit of CPU time in /proc on every Linux machine
 _LONGER = 6
-_FAILED_S = 3  # between two questions to systemd, which take processor time from the start
+_FAILED_S = 3  # between two queries to systemd, which take CPU time from the starting service
 
 
-#: Seconds for what runs beside a service to start, also on a host that has much else to do.
+#: The start timeout, in seconds, for a service's helper units, long enough for a busy host.
 BESIDE_S = 120
 
 
@@ -92,12 +96,12 @@ def reload_command(unit: str) -> str:
 
 
 def start_commands(unit: str, verb: str, ready: str, timeout_s: int, hint: str) -> Commands:
-    """Starts or restarts the unit and waits until the *ready* command succeeds.
+    """Yield the commands that start or restart a unit and wait until the *ready* command succeeds.
 
     :param verb: ``start`` or ``restart``.
-    :param ready: shell command, tried about twice a second; it must not hang.
-    :param timeout_s: seconds until the unit counts as not having come back, unless it still works.
-    :param hint: where the operator looks next, for the error.
+    :param ready: a shell command, tried about twice a second; it must not hang.
+    :param timeout_s: seconds until the start counts as failed, unless the process is still busy.
+    :param hint: where the operator should look next, for the error.
     """
     # A unit whose condition is not met is skipped without an error, and would be waited for.
     yield StringCommand(

@@ -1,4 +1,4 @@
-"""How a run starts: SSH sessions tuned, sudo tried, and the hosts locked against a second run."""
+"""Begins a run: tunes the SSH connections, tests sudo, and locks the hosts against a second run."""
 
 from __future__ import annotations
 
@@ -24,24 +24,24 @@ from strongbox.roles.common.run_name import RUN_VARIABLE, run_name
 from strongbox.roles.common.systems import system_of, unserved
 
 KEEPALIVE_S = 30
-# A host whose kernel has not acknowledged anything for so long is lost. Without this the run would
-# wait for TCP's own patience, a quarter of an hour; a host that is only busy does acknowledge.
+# A host whose kernel has acknowledged nothing for this long is lost. Otherwise the run would wait
+# for TCP's own timeout, a quarter of an hour. A host that is only busy still acknowledges.
 UNANSWERED_S = 60
 LOCK = "/run/strongbox.lock"
-# On each host: the version of the strongbox that changed it last.
+# On each host: the version of strongbox that last changed it.
 RECORD = "/etc/strongbox/version"
-# What the host runs, and that version.
+# Shell that prints the host's distribution, and that version.
 _TOLD = (
     '{ (. /etc/os-release; echo "$ID:$VERSION_ID") 2>/dev/null || echo :; }; '
     f"cat {RECORD} 2>/dev/null"
 )
 _CONFLICT = 75
 _BEAT_S = 10
-# The lock is held by a process that reads this channel until it ends: however the run ends (SIGKILL
-# among them) the lock ends with the connection. It waits for nothing and prints a beat each time it
-# has waited in vain: that makes the host's kernel notice a peer that is gone without a word, which
-# silence does not. Kernels answer beats, so an operator who waits at a prompt keeps the lock. What
-# comes is the version of a run that has changed the host.
+# The lock is held by a process that reads this channel until it closes, so however the run ends,
+# even by SIGKILL, the lock ends with the connection. After each read timeout it prints a heartbeat,
+# which makes the host's kernel notice a peer that has silently vanished. The peer's kernel
+# acknowledges heartbeats, so an operator who waits at a prompt keeps the lock. A line on the
+# channel is the version of a run that has changed the host.
 HOLD = (
     f"sudo -n bash -c 'umask 077; exec 9>>{LOCK}; chmod 600 {LOCK}; "
     f"flock --nonblock 9 || {{ cat {LOCK}.by; "
@@ -54,14 +54,14 @@ HOLD = (
 
 
 class SessionError(PyinfraError):
-    """A host that cannot be worked on; the message names it and the remedy."""
+    """A run cannot work on a host; the message names the host and the fix."""
 
 
 @dataclass(frozen=True)
 class RunOptions:
-    """What the command line asked for; set by `strongbox.running.preflight` before connecting.
+    """The run's command-line options, set by `strongbox.running.preflight` before connecting.
 
-    ``absent`` are hosts that are down and left out.
+    ``absent`` are the hosts that are down and left out.
     """
 
     dry: bool = False
@@ -70,17 +70,18 @@ class RunOptions:
 
 
 def tune(host: Any) -> None:
-    """Sets TCP_NODELAY, keepalive and a limit for unanswered data on a host's SSH connection.
+    """Set TCP_NODELAY, keepalive and a timeout for unacknowledged data on a host's SSH connection.
 
-    paramiko leaves Nagle's algorithm on, which costs about 40 ms for each command, and hosts that
-    wait at a barrier would be dropped by firewalls without keepalive.
+    paramiko leaves Nagle's algorithm on, which costs about 40 ms for each command. Without
+    keepalive, firewalls would drop hosts that wait at a barrier.
     """
     transport = _transport(host)
     if transport is None:
         return
     transport.set_keepalive(KEEPALIVE_S)
     transport.open_channel = partial(_opened, transport.open_channel)
-    setsockopt = getattr(transport.sock, "setsockopt", None)  # the way through a jump host has none
+    # a connection through a jump host has none
+    setsockopt = getattr(transport.sock, "setsockopt", None)
     if setsockopt is not None:
         setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
         if user_timeout := getattr(socket, "TCP_USER_TIMEOUT", None):  # Linux
@@ -88,7 +89,10 @@ def tune(host: Any) -> None:
 
 
 def _opened(channel: Callable[..., Any], *arguments: Any, **options: Any) -> Any:
-    """pyinfra tells whose connection has ended, but for this error, which it takes for its own."""
+    """Open an SSH channel, turning EOFError into SSHException.
+
+    pyinfra names the host for the latter, but treats the former as an internal error.
+    """
     try:
         return channel(*arguments, **options)
     except EOFError:
@@ -96,34 +100,36 @@ def _opened(channel: Callable[..., Any], *arguments: Any, **options: Any) -> Any
 
 
 def options() -> RunOptions:
-    """What was asked on the command line.
+    """Return the run's command-line options.
 
-    :raises SessionError: when the hooks of `strongbox.running.preflight` are not there.
+    :raises SessionError: if the hooks of `strongbox.running.preflight` are not installed.
     """
-    found = getattr(state, "strongbox_options", None)
-    if not isinstance(found, RunOptions):
+    run_options = getattr(state, "strongbox_options", None)
+    if not isinstance(run_options, RunOptions):
         raise SessionError(
             "the cluster folder's config.py was not read: run pyinfra from the cluster folder, or "
             "with --chdir"
         )
-    return found
+    return run_options
 
 
 def begin(exclusive: bool = True) -> None:
-    """First line of every deploy. Called once for each host, works once for all of them.
+    """Connect to all hosts, test sudo and take their locks. This is the first line of every deploy.
 
-    :param exclusive: take each host's lock for as long as this run is connected; a deploy that only
-        reads passes False. A dry run never locks, as that would be a side effect.
-    :raises SessionError: when sudo does not work, or another run holds a host.
+    Each host calls it, and the work is done once for all.
+
+    :param exclusive: hold each host's lock for as long as this run is connected; a read-only deploy
+        passes False. A dry run never locks, as that would be a side effect.
+    :raises SessionError: if sudo does not work, or another run holds a lock.
     """
     once("session", lambda: _begin(exclusive))
 
 
 def begin_looking() -> dict[str, str]:
-    """First line of a deploy that tells how hosts are, those that cannot be worked on included.
+    """Begin a deploy that only reports on hosts, and tolerates those that cannot be inspected.
 
-    :return: why a host of this run cannot be looked at, by its name.
-    :raises SessionError: when the hooks of `strongbox.running.preflight` are not there.
+    :return: the reason for each host of the run that cannot be inspected, by name.
+    :raises SessionError: if the hooks of `strongbox.running.preflight` are not installed.
     """
     return once("session", _begin_looking)
 
@@ -132,34 +138,34 @@ def _begin_looking() -> dict[str, str]:
     options()
     problems: dict[str, str] = {}
 
-    def look(host: Any) -> None:
+    def check_host(host: Any) -> None:
         try:
             _attempt(_try_sudo, host)
         except SessionError as error:
             problems[host.name] = str(error).removeprefix(f"{host.name}: ")
 
-    looked = [host for host in state.inventory if state.is_host_in_limit(host)]
-    _all(look, looked)
-    _warn_if_older(looked)
+    targets = [host for host in state.inventory if state.is_host_in_limit(host)]
+    _all(check_host, targets)
+    _warn_if_older(targets)
     return problems
 
 
 def _begin(exclusive: bool) -> None:
     dry = options().dry
-    take = _check_sudo if dry or not exclusive else _lock
-    # With --limit too: what may be done to one host depends on all the others.
+    acquire = _check_sudo if dry or not exclusive else _lock
+    # Even with --limit, as what may be done to one host depends on all the others.
     present = [item for item in state.inventory if item.name not in options().absent]
     everyone = sorted(present, key=lambda item: item.name)
     _all(_connect, everyone)
-    # The same host first in every run: of two that start together one gets it, and with it all.
-    _all(take, everyone[:1])
-    _all(take, everyone[1:])
+    # Every run locks the same host first, so of two simultaneous runs one gets all the locks.
+    _all(acquire, everyone[:1])
+    _all(acquire, everyone[1:])
     _warn_if_older(everyone)
     state.add_callback_handler(_Record())  # type: ignore[no-untyped-call]
 
 
 def _warn_if_older(hosts: Sequence[Any]) -> None:
-    """Before anything is changed. To go back to an older one is allowed."""
+    """Warn, before any change, if a newer strongbox last changed a host. A downgrade is allowed."""
     ours = version.running()
     changed = {host.name: getattr(host.connector, "strongbox_version", "") for host in hosts}
     last = max(changed.values(), key=version.order, default="")
@@ -172,7 +178,7 @@ def _warn_if_older(hosts: Sequence[Any]) -> None:
 
 
 def changed_by(of: Any, operation: str) -> list[Any]:
-    """The hosts that an operation has changed."""
+    """Return the hosts that an operation has changed."""
     return [
         host
         for host, ops in of.ops.items()
@@ -183,7 +189,9 @@ def changed_by(of: Any, operation: str) -> list[Any]:
 
 
 class _Record(BaseStateCallback):
-    """Has each host that was changed keep the version, by the process that holds its lock."""
+    """Records the strongbox version on each changed host, through the process that holds
+    its lock.
+    """
 
     @staticmethod
     def operation_end(of: Any, operation: str) -> None:
@@ -192,16 +200,16 @@ class _Record(BaseStateCallback):
             lock = getattr(host.connector, "strongbox_lock", None)
             if lock and host.connector.strongbox_version != ours:
                 host.connector.strongbox_version = ours
-                with suppress(OSError):  # the next barrier tells that it is lost
+                with suppress(OSError):  # the next barrier reports the lost lock
                     lock.sendall(f"{ours}\n".encode())
 
 
 def _all(act: Callable[[Any], None], hosts: Sequence[Any]) -> None:
-    """At the same time on all; the first error ends the run."""
-    acting = [gevent.spawn(_attempt, act, host) for host in hosts]
-    gevent.joinall(acting)
-    for one in acting:
-        one.get()
+    """Call *act* for all hosts in parallel, wait for them all, and raise the first error."""
+    greenlets = [gevent.spawn(_attempt, act, host) for host in hosts]
+    gevent.joinall(greenlets)
+    for greenlet in greenlets:
+        greenlet.get()
 
 
 def _attempt(act: Callable[[Any], None], host: Any) -> None:
@@ -219,12 +227,13 @@ def _try_sudo(host: Any) -> None:
         raise SessionError("it cannot be reached over SSH")
     tune(host)
     _check_sudo(host)
-    told = getattr(host.connector, "strongbox_system", "")
-    if told and not system_of(told):
-        # Nobody knows what is meant to be there, and others are still judged.
+    os_release = getattr(host.connector, "strongbox_system", "")
+    if os_release and not system_of(os_release):
+        # Nothing is known about what such a host should have, and the other hosts are still
+        # checked.
         del host.connector.strongbox_system
         raise SessionError(
-            f"{unserved({host.name: told})[0]}, which is not supported: see "
+            f"{unserved({host.name: os_release})[0]}, which is not supported: see "
             "`strongbox help systems`"
         )
 
@@ -236,27 +245,27 @@ def _connect(host: Any) -> None:
 
 
 def resume(host: Any) -> None:
-    """Of a host that was rebooted and is connected again: its lock has ended with the boot before.
+    """Tune the new connection to a rebooted host, and take its lock again.
 
-    :raises SessionError: when another run has taken it since.
+    :raises SessionError: if another run has taken the lock meanwhile.
     """
     tune(host)
     _lock(host)
 
 
 def _transport(host: Any) -> Any:
-    """None of @local and @fake."""
+    """Return a host's paramiko transport, or None for the connectors @local and @fake."""
     client = getattr(host.connector, "client", None)
     return client.get_transport() if client is not None else None
 
 
 def _sudo_remedy(host: Any, channel: Any, printed: str = "") -> SessionError:
-    said = channel.makefile_stderr("rb").read().decode(errors="replace").strip()
+    stderr = channel.makefile_stderr("rb").read().decode(errors="replace").strip()
     user = channel.get_transport().get_username()
-    detail = f" ({said.splitlines()[0] if said else printed})" if said or printed else ""
-    install = "install the package sudo there, and " if "not found" in said else ""
+    detail = f" ({stderr.splitlines()[0] if stderr else printed})" if stderr or printed else ""
+    install = "install the package sudo there, and " if "not found" in stderr else ""
     without, line = "a password", f"{user} ALL=(ALL) NOPASSWD: ALL"
-    if "must have a tty" in said:
+    if "must have a tty" in stderr:
         without, line = "a terminal", f"Defaults:{user} !requiretty"
     return SessionError(
         f"{host.name}: sudo does not work for {user} without {without}{detail}: {install}allow it "
@@ -299,9 +308,9 @@ def _lock(host: Any) -> None:
     channel.sendall(f"{holder}\n".encode())
     first = channel.makefile("rb").readline().decode(errors="replace").strip()
     if first.startswith("held "):
-        host.connector.strongbox_lock = channel  # kept referenced, or paramiko closes it
-        _, host.connector.strongbox_holder, told = first.split(maxsplit=2)
-        _note(host, told)
+        host.connector.strongbox_lock = channel  # keep a reference, or paramiko closes it
+        _, host.connector.strongbox_holder, host_info = first.split(maxsplit=2)
+        _note(host, host_info)
         return
     if channel.recv_exit_status() == _CONFLICT:
         with suppress(OSError):

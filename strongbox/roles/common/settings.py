@@ -55,8 +55,10 @@ def _hostname(value: str) -> str:
 
 
 def client_name(value: str) -> str:
-    """Of an application, or of a user with a password. None can be that of a super user, which has
-    an '@', or that which Kafka gives to whoever shows no certificate."""
+    """Validate the name of an application or SCRAM user.
+
+    No valid name can be a super user's, which has an '@', or Kafka's ``ANONYMOUS``.
+    """
     if not CLIENT_NAME.fullmatch(value) or value.lower() == "anonymous":
         raise ValueError(
             f"{value[:70]!r} cannot be a client's name: use 1 to 64 letters, digits, '.', '_' and "
@@ -83,7 +85,7 @@ def absolute(value: str) -> str:
 
 
 _NO_PLACE = re.compile(
-    # What a unit's sandbox hides, and folders that others have to pass too.
+    # Folders that a unit's sandbox hides, and system folders that other users must traverse.
     r"/(home|root|(var/)?tmp|run/user|dev|proc|sys)(/.*)?|/(bin|boot|etc|lib\w*|run|sbin|usr|var)"
 )
 
@@ -98,7 +100,7 @@ def _of_services(value: str) -> str:
 
 
 def split_names(value: object) -> object:
-    """A command line gives them with commas between them."""
+    """Convert a list, or comma-separated names from a command line, to a tuple."""
     if isinstance(value, str):
         return tuple(filter(None, map(str.strip, value.split(","))))
     return tuple(value) if isinstance(value, list) else value
@@ -111,11 +113,11 @@ ServiceFolder = Annotated[RemotePath, AfterValidator(_of_services)]
 Port = Annotated[int, Field(ge=1, le=65535)]
 Names = Annotated[tuple[str, ...], BeforeValidator(split_names)]
 
-#: ``json_schema_extra`` of a setting that permits something weaker than its default does.
+#: The ``json_schema_extra`` that marks a setting that can give up a protection.
 WEAKER: JsonDict = {"weaker": True}
 
 
-#: What pydantic calls a wrong type, in words of the inventory.
+#: pydantic's type errors, reworded for authors of inventories.
 _TYPES = {
     "string_type": "must be text",
     "int_type": "must be a whole number",
@@ -132,8 +134,10 @@ _YES_NO = {"yes": True, "true": True, "on": True, "no": False, "false": False, "
 
 
 class Settings(BaseModel):
-    """Immutable, without unknown keys; what is typed otherwise is converted where it can mean one
-    thing only."""
+    """The base of all settings: immutable, with unknown keys rejected.
+
+    A value of the wrong type is converted if its meaning is unambiguous.
+    """
 
     model_config = ConfigDict(extra="forbid", frozen=True, strict=True)
 
@@ -165,19 +169,21 @@ class Settings(BaseModel):
 
     @classmethod
     def current_name(cls, field: str) -> str:
-        """Return the name that the manual gives to the attribute *field*."""
+        """Return the current, documented name of the attribute *field*."""
         return cls.former_names().get(field, field)
 
     @classmethod
     @cache
     def former_names(cls) -> dict[str, str]:
-        """Former name -> current name, without a role's prefix."""
+        """Return the current name for each former name, without the role's prefix."""
         names = (names_of(*item) for item in cls.model_fields.items())
         return {old: new for new, *former in names for old in former}
 
     @classmethod
     def weaker_fields(cls) -> dict[str, FieldInfo]:
-        """Those that every verification reports unless they have their default."""
+        """Return the fields that can give up a protection. Reports list those that differ from
+        their default.
+        """
         return {
             name: field
             for name, field in cls.model_fields.items()
@@ -186,14 +192,17 @@ class Settings(BaseModel):
 
 
 def _meant(value: Any, wanted: Any, *told: Any) -> Any:
-    """:param told: what is said of the type beside it."""
+    """Convert a value to the type *wanted* if that is unambiguous; otherwise return it unchanged.
+
+    :param told: the metadata of an annotated type.
+    """
     if get_origin(wanted) is Annotated:
         return _meant(value, *get_args(wanted), *told)
-    if any(isinstance(item, BeforeValidator) for item in told):  # it knows better
+    if any(isinstance(item, BeforeValidator) for item in told):  # the field does its own conversion
         return value
     if get_origin(wanted) in (Union, UnionType):
-        meant = (_meant(value, kind) for kind in get_args(wanted))
-        return next((item for item in meant if item is not value), value)
+        candidates = (_meant(value, kind) for kind in get_args(wanted))
+        return next((item for item in candidates if item is not value), value)
     kind, inner = get_origin(wanted) or wanted, get_args(wanted)
     if kind is dict and isinstance(value, dict):
         return {name: _meant(item, inner[1]) for name, item in value.items()}
@@ -212,7 +221,7 @@ def _meant(value: Any, wanted: Any, *told: Any) -> Any:
 
 @dataclasses.dataclass(frozen=True)
 class _Spelling:
-    """Current key -> the former one that the user wrote. It makes no two settings differ."""
+    """The former keys that the user wrote, by current key. Ignored when settings are compared."""
 
     keys: Mapping[str, str] = dataclasses.field(default_factory=dict, compare=False)
 
@@ -221,40 +230,43 @@ class RoleSettings(Settings):
     """Base of each role's settings."""
 
     prefix: ClassVar[str]
-    #: What others call a setting -> our key, for the message about an unknown one.
+    #: The key for each name that other tools use, to suggest for an unknown setting.
     elsewhere: ClassVar[Mapping[str, str]] = {}
-    #: Keys with its prefix that another role has.
+    #: Keys that have this role's prefix but belong to another role.
     others: ClassVar[Collection[str]] = ()
     _spelling: _Spelling = PrivateAttr(default_factory=_Spelling)
 
     @classmethod
     def key(cls, field: str) -> str:
-        """``client_port`` of the kafka role is ``kafka_client_port``; a field named like its role
-        has no second part."""
+        """Return a field's full key: ``client_port`` of the kafka role is ``kafka_client_port``.
+
+        A field that is named like its role gets no prefix.
+        """
         return field if field == cls.prefix else f"{cls.prefix}_{field}"
 
     @classmethod
     @cache
     def setting_keys(cls) -> dict[str, str]:
-        """Full key -> field name, e.g. ``{"kafka_client_port": "client_port"}``; former keys
-        too."""
+        """Return the field name for each full key, current or former: ``{"kafka_client_port":
+        "client_port"}``.
+        """
         fields = cls.model_fields.items()
         return {cls.key(name): field for field, info in fields for name in names_of(field, info)}
 
     @classmethod
     def current_key(cls, field: str) -> str:
-        """Return the full key that the manual gives to the attribute *field*."""
+        """Return the current, documented full key of the attribute *field*."""
         return cls.key(cls.current_name(field))
 
     @classmethod
     @cache
     def former_keys(cls) -> dict[str, str]:
-        """Former full key -> current one."""
+        """Return the current full key for each former one."""
         return {cls.key(old): cls.key(new) for old, new in cls.former_names().items()}
 
     @property
     def spelling(self) -> Mapping[str, str]:
-        """Current key -> former one, of the settings that were given by a former key."""
+        """The former keys by which settings were given, by current key."""
         return self._spelling.keys
 
     def as_written(self, message: str) -> str:
@@ -263,15 +275,15 @@ class RoleSettings(Settings):
 
     @classmethod
     def load(cls, data: Mapping[str, Any], host: str = "") -> Self:
-        """Builds the settings from host data, taking only the keys with this role's prefix.
+        """Build the settings from host data, taking only the keys with this role's prefix.
 
-        :raises SettingsError: one line for each problem, naming host and key.
+        :raises SettingsError: with one line for each problem, naming host and key.
         """
-        known, former = cls.setting_keys(), cls.former_keys()
+        fields_by_key, former = cls.setting_keys(), cls.former_keys()
         problems = [
-            _unknown(key, known, host, former)
+            _unknown(key, fields_by_key, host, former)
             for key in data
-            if key.startswith(f"{cls.prefix}_") and key not in {*known, *cls.others}
+            if key.startswith(f"{cls.prefix}_") and key not in {*fields_by_key, *cls.others}
         ]
         spelling = {new: old for old, new in former.items() if old in data}
         # pyinfra has merged group_data, the inventory and --data by key, so precedence is lost.
@@ -280,7 +292,11 @@ class RoleSettings(Settings):
             for new, old in spelling.items()
             if new in data
         ]
-        values = {cls.current_name(field): data[key] for key, field in known.items() if key in data}
+        values = {
+            cls.current_name(field): data[key]
+            for key, field in fields_by_key.items()
+            if key in data
+        }
         try:
             settings = cls.model_validate(values)
         except ValidationError as error:
@@ -304,25 +320,27 @@ class RoleSettings(Settings):
 
 
 def disagreements(hosts: Mapping[str, RoleSettings], fields: Iterable[str]) -> dict[str, str]:
-    """Fields that are not the same on all hosts -> two hosts that differ, as ``one and other``."""
-    found = {}
+    """Return the fields that differ between hosts, each with two such hosts as ``one and
+    other``.
+    """
+    differing = {}
     for field in fields:
         values = {host: getattr(settings, field) for host, settings in hosts.items()}
         first = next(iter(values), "")
         if other := next((host for host in values if values[host] != values[first]), ""):
-            found[field] = f"{first} and {other}"
-    return found
+            differing[field] = f"{first} and {other}"
+    return differing
 
 
 def duplicates(hosts: Mapping[str, RoleSettings], field: str) -> list[str]:
-    """One line for each host that has the same value as one before it."""
+    """Return an error line for each host whose value of *field* an earlier host has too."""
     owner: dict[object, str] = {}
-    found = []
+    messages = []
     for host, settings in hosts.items():
         value = getattr(settings, field)
         if (first := owner.setdefault(value, host)) != host:
-            found.append(f"{settings.key(field)}: {first} and {host} both have {value}")
-    return found
+            messages.append(f"{settings.key(field)}: {first} and {host} both have {value}")
+    return messages
 
 
 def _where(host: str) -> str:
@@ -351,12 +369,12 @@ def unknown_keys(
     allowed: Iterable[str],
     host: str,
 ) -> list[str]:
-    """Problems with keys of *data* that no role and no connector knows.
+    """Return an error line for each key of a host's data that no role and no connector defines.
 
     Keys that start with ``x_`` are the user's own; keys that start with ``_`` are pyinfra's.
     """
-    known = {key for role in roles for key in role.setting_keys()}
-    accepted = known | set(allowed)
+    role_keys = {key for role in roles for key in role.setting_keys()}
+    accepted = role_keys | set(allowed)
     elsewhere = {name: own for role in roles for name, own in role.elsewhere.items()}
     elsewhere |= {old: new for role in roles for old, new in role.former_keys().items()}
     return [
@@ -375,8 +393,8 @@ def _cluster(value: str) -> str:
     return value
 
 
-# Debian Policy 5.6.1 and 5.6.12, and what RPM's names have beside. A last '-' is apt's way to say
-# "remove".
+# Debian Policy 5.6.1 and 5.6.12, plus the characters of RPM's names. A final '-' would tell apt to
+# remove the package.
 _NAME = r"[A-Za-z0-9]([\w+.-]*[\w+.])?(:\w+)?"
 _PACKAGE = re.compile(rf"{_NAME}(=[\w.+:~^-]+|(\|{_NAME})+)?", re.ASCII)
 
@@ -398,7 +416,9 @@ def _packages(values: tuple[str, ...]) -> tuple[str, ...]:
 
 
 class CommonSettings(RoleSettings):
-    """Those that describe a host and its cluster, whatever it runs."""
+    """The ``common_…`` settings, which describe a host and its cluster whichever service
+    it runs.
+    """
 
     prefix: ClassVar[str] = "common"
 

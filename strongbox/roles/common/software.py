@@ -1,4 +1,4 @@
-"""What every host has, whatever runs there: packages, the software's folders, and the service."""
+"""The two roles that every host has: its packages and software folders, and its service."""
 
 from __future__ import annotations
 
@@ -21,6 +21,10 @@ SPACE = Check(
 
 
 class Software(Part):
+    """Adds the common packages, and the folders of Kafka's archive and the log redactor,
+    to a host.
+    """
+
     @property
     def packages(self) -> Iterable[str]:
         return *self.here.node.common.packages, *system(self.here.name).programs
@@ -36,7 +40,9 @@ class Software(Part):
 
 
 class RunningService(Part):
-    """What its `Lifecycle` says."""
+    """Adds the account, files, keystores and probe of the host's service, and checks its disk
+    space.
+    """
 
     checks = (SPACE,)
 
@@ -66,8 +72,12 @@ class RunningService(Part):
         return (RoleClaim(SPACE, space, self._data_seen),)
 
     def _data_seen(self) -> Observed:
-        """A folder that does not exist, as on a locked volume, is not reported as full."""
-        seen = self.here.service.life.observe(self.here.name, self.here.peers)
-        if seen.running or seen.has_data:
+        """Return the evidence for the disk space check.
+
+        A missing data folder, as on a locked volume, is never reported as full, so it must not
+        pass.
+        """
+        status = self.here.service.life.observe(self.here.name, self.here.peers)
+        if status.running or status.has_data:
             return Observed(1, "the file systems of its data directories")
         return Observed(0, "the service is stopped and its data directory is empty or missing")

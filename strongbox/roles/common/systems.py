@@ -1,7 +1,7 @@
-"""The systems that hosts run: what each calls the packages that they need, who installs them, and
-what it does by itself that would break a claim.
+"""The supported Linux distributions: their package names, package managers, and defaults that break
+a check.
 
-Pure, and the only place that tells one from another.
+Pure, and the only module that tells distributions apart.
 """
 
 from __future__ import annotations
@@ -17,7 +17,9 @@ HYBRID_JAVA = "openjdk-25-jre-headless"
 
 
 class Need(StrEnum):
-    """What hosts need. Where a system has no other name for it, it is the package's."""
+    """A package that hosts need, by purpose. The value is its name unless a distribution has
+    another.
+    """
 
     JAVA = "java"
     OPENSSL = "openssl"
@@ -27,31 +29,34 @@ class Need(StrEnum):
     CRYPTSETUP = "cryptsetup-bin"
     #: The start guard reads a volume's cipher with it. Ubuntu's cryptsetup only recommends it.
     DMSETUP = "dmsetup"
-    #: What has systemd read crypttab.
+    #: Makes systemd read crypttab.
     CRYPTTAB = "systemd-cryptsetup"
     XFS = "xfsprogs"
     TPM = "tpm2-tools"
-    #: Seals what a key service knows the host by. A part of systemd since 250.
+    #: Seals the host's credential for a key service. Part of systemd since 250.
     SEAL = "/usr/bin/systemd-creds"
-    #: For custodians that speak KMIP.
+    #: For custody with a KMIP server.
     CRYPTOGRAPHY = "python3-cryptography"
-    #: node_exporter, and what it asks systemd by.
+    #: node_exporter, and the D-Bus through which it queries systemd.
     EXPORTER = "prometheus-node-exporter"
     BUS = "dbus"
-    #: Has gcore, which reads the memory of a process that lets nobody attach.
+    #: Provides gcore, which dumps the memory of a JVM that has its attach mechanism disabled.
     DEBUGGER = "gdb-minimal"
 
 
 @dataclass(frozen=True)
 class System:
-    """
-    :param packages: what is called otherwise than its `Need`, as `manager` takes it.
-    :param programs: paths of those that it may lack, and nearly all others have.
-    :param takes_cores: units that have the kernel hand them the memory of crashed processes, at
-        each boot, after systemd-sysctl.
-    :param restarts: it restarts services by itself when it has updated their libraries.
-    :param crash_kernel: the unit that loads one.
-    :param commands: where sudo finds commands that no package brought.
+    """A Linux distribution's package manager, package names and special behaviour.
+
+    :param packages: the package for each `Need` that has another name here, in `manager`'s
+        notation.
+    :param programs: paths of programs that it may lack, although nearly all other distributions
+        have them.
+    :param takes_cores: units that install their own core dump handler at each boot, after
+        systemd-sysctl.
+    :param restarts: it restarts services by itself after updating their libraries.
+    :param crash_kernel: the unit that loads a crash kernel.
+    :param commands: the folder in which sudo finds commands that no package installed.
     """
 
     manager: Manager
@@ -63,20 +68,20 @@ class System:
     commands: str = "/usr/local/bin"
 
     def named(self, wanted: Iterable[str]) -> list[str]:
-        """:param wanted: each a `Need`, or a package's own name."""
+        """Return this distribution's name for each `Need`; other package names are unchanged."""
         return [self.packages.get(item, item) for item in wanted]
 
 
 _PACKAGES: Mapping[str, str] = {
-    # A host that has either keeps it. With 21 a handshake costs less.
+    # A host that has either keeps it. With 21, a TLS handshake costs less.
     Need.JAVA: "openjdk-21-jre-headless|openjdk-17-jre-headless",
     Need.DMSETUP: "/sbin/dmsetup|dmsetup",
     # Up to systemd 255 a part of systemd itself.
     Need.CRYPTTAB: "/lib/systemd/system/remote-cryptsetup.target|systemd-cryptsetup",
-    # Whoever built it from sources is served too.
+    # An exporter that was built from source is accepted too.
     Need.EXPORTER: "/usr/bin/prometheus-node-exporter|prometheus-node-exporter",
 }
-# There gdb-minimal is another name of gdb, by which it is not removed.
+# On these distributions gdb-minimal is only an alias of gdb, and cannot be used to remove it.
 _WITH_GDB: Mapping[str, str] = {**_PACKAGES, Need.DEBUGGER: "gdb"}
 _APT = MANAGERS["apt"]
 DEBIAN = System(_APT, _PACKAGES)
@@ -84,7 +89,7 @@ _UBUNTU = System(_APT, _WITH_GDB, takes_cores=("apport.service",), restarts=True
 
 _RPMS: Mapping[str, str] = {
     Need.JAVA: "java-21-openjdk-headless|java-17-openjdk-headless",
-    # The package curl would have to take the place of a smaller one.
+    # Installing the package curl would conflict with curl-minimal.
     Need.CURL: "/usr/bin/curl|curl",
     Need.CRYPTSETUP: "cryptsetup",
     Need.DMSETUP: "/sbin/dmsetup|device-mapper",
@@ -93,7 +98,7 @@ _RPMS: Mapping[str, str] = {
     Need.EXPORTER: "/usr/bin/prometheus-node-exporter",
     Need.DEBUGGER: "gdb",
 }
-# What a small image is without.
+# Programs that minimal images lack.
 _LACKS = ("/usr/bin/tar|tar", "/usr/bin/find|findutils")
 _KIN = {"rhel": "RHEL", "rocky": "Rocky Linux", "almalinux": "AlmaLinux", "ol": "Oracle Linux"}
 _RHEL = System(MANAGERS["dnf"], _RPMS, _LACKS, crash_kernel="kdump", commands="/usr/bin")
@@ -104,11 +109,11 @@ SYSTEMS: Mapping[str, System] = {
     "debian 13": System(_APT, _WITH_GDB),
     "ubuntu 22.04": _UBUNTU,
     "ubuntu 24.04": _UBUNTU,
-    # Its coreutils are others, which need not have all.
+    # It has a different implementation of coreutils, which may lack some programs.
     "ubuntu 26.04": replace(_UBUNTU, programs=("/usr/bin/stdbuf",)),
     **{f"{name} {release}": _RHEL for name in _KIN for release in ("9", "10")},
-    # A host stays with the packages of its image's day, unless it is asked for the latest
-    # or pinned to a later release.
+    # A host stays at the release of its image, unless dnf is asked for the latest or pinned to a
+    # later one.
     "amzn 2023": replace(
         _RHEL,
         manager=MANAGERS["dnf-latest"],
@@ -122,7 +127,10 @@ _NAMES = {**_KIN, "amzn": "Amazon Linux"}
 
 
 def system_of(said: str) -> System | None:
-    """:param said: ID and VERSION_ID, which may have a minor release."""
+    """Return the supported distribution for an os-release identification, or None.
+
+    :param said: ID and VERSION_ID, which may have a minor release.
+    """
     return SYSTEMS.get(said) or SYSTEMS.get(said.partition(".")[0])
 
 
@@ -132,12 +140,13 @@ def _named(said: str) -> str:
 
 
 def unserved(hosts: Mapping[str, str]) -> list[str]:
-    """Why there can be no run on these hosts, one line each.
+    """Return a line for each host with an unsupported distribution, and a last line of the
+    supported ones.
 
-    :param hosts: ID and VERSION_ID of what each runs.
+    :param hosts: the ID and VERSION_ID of each host's distribution.
     """
     return [
-        f"{name}: it runs {_named(said) or 'an unidentified operating system'}"
-        for name, said in hosts.items()
-        if not system_of(said)
+        f"{name}: it runs {_named(os_release) or 'an unidentified operating system'}"
+        for name, os_release in hosts.items()
+        if not system_of(os_release)
     ] + [f"Supported systems: {', '.join(map(_named, SYSTEMS))}. Nothing was changed."]

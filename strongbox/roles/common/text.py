@@ -1,4 +1,4 @@
-"""Text as editors, Windows and spreadsheets save it."""
+"""Decodes and trims text however an editor saved it, and shortens lists for messages."""
 
 from __future__ import annotations
 
@@ -7,22 +7,23 @@ from collections.abc import Sequence
 
 _MARKS = {
     codecs.BOM_UTF8: "utf-8",
-    # Before UTF-16's, as it begins with that.
+    # Before UTF-16's mark, which is a prefix of this one.
     codecs.BOM_UTF32_LE: "utf-32-le",
     codecs.BOM_UTF32_BE: "utf-32-be",
     codecs.BOM_UTF16_LE: "utf-16-le",
     codecs.BOM_UTF16_BE: "utf-16-be",
 }
 _MARK = "\ufeff"
-# What no reader of a line sees, beside what `str.strip` takes off.
+# Invisible characters that `str.strip` does not remove.
 _UNSEEN = f"{_MARK}\u200b\u200c\u200d\u2060"
 
 
 def decode(data: bytes, errors: str = "strict") -> str:
-    """The text without byte-order marks, wherever files were joined, and with Unix's line ends.
+    """Decode a file's bytes into text with Unix line ends and no byte-order marks, even in the
+    middle.
 
-    :param errors: as of `bytes.decode`, for formats in which only ASCII counts.
-    :raises ValueError: with the remedy, after the file's name.
+    :param errors: as for `bytes.decode`, for formats in which only ASCII matters.
+    :raises ValueError: with the fix, worded to follow the file's name.
     """
     encoding = next((name for mark, name in _MARKS.items() if data.startswith(mark)), "utf-8")
     try:
@@ -37,13 +38,13 @@ def decode(data: bytes, errors: str = "strict") -> str:
 
 
 def few(items: Sequence[object], most: int = 10) -> str:
-    """The first of them, and how many more there are."""
+    """Join the first *most* items with commas, and add how many more there are."""
     more = f" and {len(items) - most} more" if len(items) > most else ""
     return f"{', '.join(map(str, items[:most]))}{more}"
 
 
 def trim(text: str) -> str:
-    """Without the blanks around it, those that cannot be seen included."""
+    """Strip whitespace and invisible characters from both ends of a text."""
     before = ""
     while text != before:
         before, text = text, text.strip().strip(_UNSEEN)

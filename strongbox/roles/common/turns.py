@@ -1,22 +1,22 @@
-"""Who is next: to start, to restart, to be patched, to have a disk exchanged, to crash for a proof.
+"""Decides the order in which hosts start, restart, are patched, swap a disk or are crash-tested.
 
-Nothing else decides that. Of the servers that do the same:
+No other module decides that. Among the servers of one service:
 
-1. All that may be down start together. Who is empty waits until the others serve.
+1. All that may be down start together. Those without data wait until the others serve.
 2. Then those that are due have their turns, one at a time.
-3. What a killed run has left half done is finished before anything else is begun.
-4. Then come those that do not serve, as the others do without them already.
-5. Who leads is the last, as its turn moves that role.
-6. Otherwise names decide.
+3. A server that a killed run left half done is finished before any other is begun.
+4. Then come those that do not serve, as the cluster already does without them.
+5. The leader is last, as its turn causes an election.
+6. Ties are broken by name.
 
-Whether the others can spare the next one is its role's matter: a gate asks right before it is
-stopped, and ends the run when they cannot.
+Whether the cluster can do without the next server is up to its role: a health check runs right
+before the server is stopped, and ends the run if it fails.
 
-A run is planned as a whole before it changes anything, and `foretold` says then who will be next
-each time. Once it is carried out, restarts ask `next_turn` again, as who leads may have moved.
+A run is planned as a whole before it changes anything, and `foretold` predicts the order then.
+During execution, restarts call `next_turn` again, as the leader may have moved.
 
 Brokers may take their turns in batches (`in_batches`). Rules 3 to 5 then order the batches, and
-`batches` decides who may share one.
+`batches` decides which hosts may share one.
 """
 
 from __future__ import annotations
@@ -28,17 +28,17 @@ from typing import Generic, TypeVar
 
 from strongbox.roles.common.batches import Placement, divide
 
-#: Of a host, or of a host and what of it has a turn of its own.
+#: A host's name, or a host's name with a part of it, such as a disk, that has its own turn.
 Name = TypeVar("Name", str, tuple[str, str])
 
 
 @dataclass(frozen=True)
 class Server(Generic[Name]):
-    """What a turn depends on.
+    """The facts about a server that decide its place in the order of starts and restarts.
 
-    :param starts: this run has yet to see to it that it is up.
-    :param waits: it is empty, and starts when the others serve.
-    :param due: it has yet to restart, or whatever else the turns are for.
+    :param starts: this run has yet to make sure that it is up.
+    :param waits: it has no data, and starts once the others serve.
+    :param due: it has yet to restart, or do whatever else the turns are for.
     :param begun: a killed run has left it half done.
     """
 
@@ -52,29 +52,33 @@ class Server(Generic[Name]):
 
 
 def next_turn(servers: Iterable[Server[Name]]) -> list[Name]:
-    """Who is next; several only where they start together, and nobody when all is done."""
+    """Return the names of the servers whose turn is next: several only for a start, and none at the
+    end.
+    """
     servers = sorted(servers, key=_rank)
-    if starting := [it for it in servers if it.starts]:
-        return [it.name for it in starting if not it.waits] or [it.name for it in starting]
-    return [it.name for it in servers if it.due][:1]
+    if starting := [server for server in servers if server.starts]:
+        return [server.name for server in starting if not server.waits] or [
+            server.name for server in starting
+        ]
+    return [server.name for server in servers if server.due][:1]
 
 
 def _rank(server: Server[Name]) -> tuple[bool, bool, bool, Name]:
-    # Who leads and does not serve has lost that role, or is about to.
+    # A leader that does not serve has lost its leadership, or is about to.
     return (not server.begun, server.serves, server.serves and server.leads, server.name)
 
 
 def foretold(servers: Iterable[Server[Name]]) -> Sequence[list[Name]]:
-    """All turns to come, if nothing else changes meanwhile."""
+    """Return the servers of each coming turn, assuming that nothing else changes meanwhile."""
     turns, servers = [], list(servers)
     while names := next_turn(servers):
         turns.append(names)
-        servers = [_after(it) if it.name in names else it for it in servers]
+        servers = [_after(server) if server.name in names else server for server in servers]
     return turns
 
 
 def _after(server: Server[Name]) -> Server[Name]:
-    """Once it had its turn."""
+    """Return a server's state after its turn."""
     return replace(server, starts=False) if server.starts else replace(server, due=False)
 
 
@@ -95,8 +99,8 @@ def revised(
     batches: list[list[str]], servers: Iterable[Server[str]], placement: Placement, most: int
 ) -> list[list[str]]:
     """Return the remaining batches: unchanged if the first is still right, else planned again."""
-    left = {name for batch in batches for name in batch}
-    is_leader_early = placement.leader in batches[0] and len(left) > 1
+    remaining = {name for batch in batches for name in batch}
+    is_leader_early = placement.leader in batches[0] and len(remaining) > 1
     if placement.is_independent(batches[0]) and not is_leader_early:
         return batches
-    return in_batches((it for it in servers if it.name in left), placement, most)
+    return in_batches((server for server in servers if server.name in remaining), placement, most)

@@ -16,7 +16,8 @@ from typing_extensions import override
 
 @dataclass(eq=False)
 class Wait:
-    """
+    """A wait in progress on a host.
+
     :param condition: completes the words "waiting for".
     :param began: on the monotonic clock.
     """

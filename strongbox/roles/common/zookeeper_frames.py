@@ -1,7 +1,7 @@
-"""A few requests of ZooKeeper, and their answers, as zookeeper.jute has them. Pure.
+"""Builds a few ZooKeeper requests and parses their responses, as zookeeper.jute defines them. Pure.
 
-Lengths in front of frames are not here. What reads an answer raises a `FrameError` when it is an
-error, but for that of a node that is not there.
+Frames here have no length prefix, and each request needs an open session. A parser raises
+`FrameError` for any error except that the znode does not exist.
 """
 
 from __future__ import annotations
@@ -12,9 +12,10 @@ from typing import Any
 
 from strongbox.roles.common.codec import FrameError, Reader, packed, table
 
-ZOOKEEPER_SESSION = struct.pack(">iqiqi16sB", 0, 0, 10_000, 0, 16, b"", 0)  # begins one
+# the request that opens a session
+ZOOKEEPER_SESSION = struct.pack(">iqiqi16sB", 0, 0, 10_000, 0, 16, b"", 0)
 END_OF_SESSION = struct.pack(">ii", 0, -11)
-READ = 1  # of its permissions
+READ = 1  # a permission bit
 _DELETE_NODE, _GET_DATA, _GET_ACL, _GET_CHILDREN, _NO_NODE = 2, 4, 6, 8, -101
 _STAT = (
     "created:int64 modified:int64 created_ms:int64 modified_ms:int64 version:int32 "
@@ -24,7 +25,7 @@ _STAT = (
 
 
 def node_acl(path: str) -> bytes:
-    """Asks who may do what with a node; in a session, as each of these frames."""
+    """Build a request for a znode's ACL."""
     return _of_node(_GET_ACL, path)
 
 
@@ -37,7 +38,7 @@ def node_content(path: str) -> bytes:
 
 
 def delete_node(path: str) -> bytes:
-    """Whatever its version is."""
+    """Build a request that deletes a znode, whatever its version."""
     return _of_node(_DELETE_NODE, path) + struct.pack(">i", -1)
 
 
@@ -53,21 +54,23 @@ class Grant:
 
 
 def grants(answer: bytes) -> list[Grant] | None:
-    """Who may do what with a node, None when there is no such node."""
-    found = _read(answer, f"acl:[permissions:int32 scheme:ustring id:ustring] {_STAT}")
-    if found is None:
+    """Parse a response into the znode's ACL entries; None if the znode does not exist."""
+    response = _read(answer, f"acl:[permissions:int32 scheme:ustring id:ustring] {_STAT}")
+    if response is None:
         return None
-    return [Grant(item["permissions"], item["scheme"], item["id"]) for item in found["acl"]]
+    return [Grant(item["permissions"], item["scheme"], item["id"]) for item in response["acl"]]
 
 
 def children(answer: bytes) -> list[str]:
-    """Names of the nodes below one, none when there is no such node."""
+    """Parse a response into the names of the znode's children; empty if the znode does
+    not exist.
+    """
     found = _read(answer, "names:[ustring]")
     return found["names"] if found else []
 
 
 def content(answer: bytes) -> bytes | None:
-    """What a node holds, None when that is nothing, or there is no such node."""
+    """Parse a response into the znode's data; None if it has none, or does not exist."""
     found = _read(answer, f"data:bytes? {_STAT}")
     return found["data"] if found else None
 
@@ -79,11 +82,11 @@ def deleted(answer: bytes) -> None:
 def _read(answer: bytes, fields: str) -> Any:
     reader = Reader(answer)
     error = reader.value(table("request:int32 transaction:int64 error:int32"))["error"]
-    found = None if error else reader.value(table(fields))
+    response = None if error else reader.value(table(fields))
     reader.end()
     if error not in (0, _NO_NODE):
         raise FrameError(
             f"ZooKeeper answers with error {error} (a KeeperException code): see the ZooKeeper "
             "server's log"
         )
-    return found
+    return response

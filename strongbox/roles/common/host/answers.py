@@ -1,8 +1,8 @@
-"""Answers questions: calls functions of the modules that it gets, and prints a line for each.
+"""Runs probes on a host: loads the modules it is sent, calls each function, and prints a line for
+each.
 
-Runs on hosts, as root: ``python3 -I -c THIS FUNCTION…``, see `roles.common.asking`. On standard
-input come the functions' arguments and the modules' texts, in JSON. Each module has its names for
-itself, as it has here.
+Runs on hosts, as root: ``python3 -I -c THIS FUNCTION…``, see `roles.common.asking`. The functions'
+arguments and the modules' source come on stdin, in JSON. Each module gets its own namespace.
 """
 
 from __future__ import annotations
@@ -17,19 +17,19 @@ from typing import Any
 
 
 def plain(value: Any) -> Any:
-    """What JSON has no word for, one level of it."""
+    """Convert a dataclass, enum or iterable into a type that JSON can encode, one level deep."""
     if is_dataclass(value):
         return vars(value)
     return value.value if isinstance(value, Enum) else list(value)
 
 
 def answered(function: str, arguments: list[Any]) -> str:
-    """What it returns, or why it could not tell, as a line of JSON."""
+    """Call a probe's function, and return its result or its error as a line of JSON."""
     module, _, name = function.rpartition(".")
     try:
         return json.dumps({"answer": getattr(sys.modules[module], name)(*arguments)}, default=plain)
     except Exception as error:
-        # One thing that cannot be read must not hide the rest.
+        # One failed probe must not hide the results of the others.
         return json.dumps({"problem": f"{type(error).__name__}: {error}"})
 
 

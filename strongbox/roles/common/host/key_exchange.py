@@ -1,8 +1,8 @@
-"""Whether a host's TLS clients and its running service have hybrid key exchange.
+"""Probes whether a host's TLS clients and its running service support hybrid key exchange.
 
-A client is judged by the ClientHello that it sends, not by its version, so a backport counts and
-a crypto policy that switches the groups off does too. A bundle's check.py uses this as well:
-Python 3.8.
+A client is judged by the ClientHello that it sends, not by its version, so a backport counts and a
+crypto policy that switches the groups off does too. A bundle's check.py uses this as well, so it
+must run on Python 3.8.
 """
 
 from __future__ import annotations
@@ -26,7 +26,8 @@ _SMALL_JVM = ("-Xmx64m", "-XX:+UseSerialGC", "-XX:TieredStopAtLevel=1", "-XX:-Us
 
 @dataclass(frozen=True)
 class Process:
-    """A service's process, which may run another Java or configuration than the one on disk.
+    """The hybrid key exchange of a running service, whose Java and configuration may differ from
+    those on disk.
 
     :param offers: its outgoing connections offer a hybrid group.
     :param requires: its hybrid-only listeners, by the names of their keystores.
@@ -47,7 +48,10 @@ class Clients:
 
 
 def process(unit: str, runtime: str = "/run") -> Process:
-    """systemd removes the runtime directory when the process ends, so no file outlives it."""
+    """Read a service's hybrid key exchange from the marker files in its runtime directory.
+
+    systemd removes that directory when the process ends, so the markers are never stale.
+    """
     try:
         names = sorted(os.listdir(f"{runtime}/strongbox-{unit}"))  # noqa: PTH208
     except FileNotFoundError:
@@ -73,14 +77,16 @@ def python_offers_hybrid() -> bool:
 
 
 def program_offers_hybrid(*command: str) -> bool | None:
-    """Let a program connect to a loopback port, and read its ClientHello. None if it sends none.
+    """Return whether a program's ClientHello offers a hybrid group, or None if it sends none.
+
+    The program is made to connect to a loopback port.
 
     :param command: takes HOST:PORT as its last argument.
     """
     with suppress(OSError), socket.create_server(("127.0.0.1", 0)) as server:
         server.settimeout(0.1)
-        words, null = [*command, f"127.0.0.1:{server.getsockname()[1]}"], subprocess.DEVNULL
-        with subprocess.Popen(words, stdin=null, stdout=null, stderr=null) as client:
+        argv, null = [*command, f"127.0.0.1:{server.getsockname()[1]}"], subprocess.DEVNULL
+        with subprocess.Popen(argv, stdin=null, stdout=null, stderr=null) as client:
             try:
                 hello = _first_record(server, client)
             finally:

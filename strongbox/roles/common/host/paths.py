@@ -1,4 +1,4 @@
-"""What lies at paths."""
+"""Probes the type, owner, mode and digest of paths on a host."""
 
 from __future__ import annotations
 
@@ -23,13 +23,13 @@ def path_states(paths: list[str]) -> dict[str, PathState]:
 
 def path_state(path: str) -> PathState:
     try:
-        found = os.lstat(path)
+        status = os.lstat(path)
         return PathState(
-            kind=kind(found.st_mode),
-            owner=named(pwd.getpwuid, found.st_uid),
-            group=named(grp.getgrgid, found.st_gid),
-            mode=f"{stat.S_IMODE(found.st_mode):o}",
-            sha256=digest(path) if stat.S_ISREG(found.st_mode) else "",
+            kind=kind(status.st_mode),
+            owner=named(pwd.getpwuid, status.st_uid),
+            group=named(grp.getgrgid, status.st_gid),
+            mode=f"{stat.S_IMODE(status.st_mode):o}",
+            sha256=digest(path) if stat.S_ISREG(status.st_mode) else "",
             acl=has_acl(path),
         )
     except (FileNotFoundError, NotADirectoryError):
@@ -43,7 +43,7 @@ def kind(mode: int) -> Kind:
 
 @cache
 def named(look_up: Callable[[int], Sequence[Any]], number: int) -> str:
-    """An account or group by its name, if it has one."""
+    """Return the name of a user or group ID, or the number if it has no name."""
     try:
         return str(look_up(number)[0])
     except KeyError:
@@ -51,15 +51,17 @@ def named(look_up: Callable[[int], Sequence[Any]], number: int) -> str:
 
 
 def digest(path: str) -> str:
-    found = hashlib.sha256()
+    hasher = hashlib.sha256()
     with regular(path) as file:
         while block := file.read(1 << 20):
-            found.update(block)
-    return found.hexdigest()
+            hasher.update(block)
+    return hasher.hexdigest()
 
 
 def regular(path: str) -> BufferedReader:
-    """A file that its service may exchange for a link or a pipe at any moment."""
+    """Open a file without following a link or blocking on a pipe, as its service could
+    swap one in.
+    """
     flags = os.O_RDONLY | os.O_NOFOLLOW | os.O_NONBLOCK | os.O_CLOEXEC
     return os.fdopen(os.open(path, flags), "rb")
 

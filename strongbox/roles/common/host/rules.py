@@ -1,6 +1,7 @@
-"""Rules of a host's own that would keep a service from its work.
+"""Probes the host's security policy (firewalld, fapolicyd, SELinux, FIPS) for rules that block a
+service.
 
-A rule that cannot be read for certain counts as one that lets it: a run that is refused renews no
+A rule that cannot be read for certain counts as permissive, because a refused run renews no
 certificates.
 """
 
@@ -26,13 +27,14 @@ _PORT = r'<port\b[^>]*\bport="([\d-]+)"'
 
 @dataclass(frozen=True)
 class Rules:
-    """
-    :param closed: ports that firewalld lets nobody reach.
+    """The parts of a host's security policy that would keep its service from working.
+
+    :param closed: ports that firewalld blocks for everyone.
     :param unread: folders whose programs fapolicyd lets no service read.
-    :param no_folders: SELinux keeps systemd from making a service's folders.
+    :param no_folders: SELinux keeps systemd from creating a service's folders.
     :param fips: only cryptography that FIPS 140 allows.
     :param no_user_namespaces: the kernel forbids them, and the service's unit asks for one.
-    :param running: the service runs, which it cannot do again without its user namespace.
+    :param running: the service is running, but could not start again without a user namespace.
     """
 
     closed: tuple[int, ...] = ()
@@ -44,20 +46,23 @@ class Rules:
 
 
 def rules(ports: list[int], folders: list[str], unit: str) -> Rules:
-    """:param unit: of the service. What it does already, the host's rules let it do."""
-    runs = _runs(unit)
+    """Return the host's restrictions on a service's ports and program folders.
+
+    :param unit: the service's unit. Anything that it already does counts as allowed.
+    """
+    is_running = _runs(unit)
     enforced = lines(_SELINUX / "enforce") == ["1"]
-    made = lines(_SELINUX / "booleans/init_create_dirs")
+    create_dirs = lines(_SELINUX / "booleans/init_create_dirs")
     overridden = [line for line in drop_ins(unit) if line.startswith("PrivateUsers=")]
     opted_out = bool(overridden) and overridden[-1].partition("=")[2] in ("no", "false", "off", "0")
     forbidden = lines(_USER_NAMESPACES) == ["0"] and not opted_out
     return Rules(
         closed=tuple(closed([port for port in ports if not listens(port)])),
-        unread=() if runs else tuple(unread(folders)),
-        no_folders=enforced and bool(made) and made[0].startswith("0"),
-        fips=not runs and lines(_FIPS) == ["1"],
+        unread=() if is_running else tuple(unread(folders)),
+        no_folders=enforced and bool(create_dirs) and create_dirs[0].startswith("0"),
+        fips=not is_running and lines(_FIPS) == ["1"],
         no_user_namespaces=forbidden,
-        running=forbidden and runs,
+        running=forbidden and is_running,
     )
 
 
@@ -65,8 +70,8 @@ def drop_ins(unit: str) -> list[str]:
     """Return the lines of the administrator's drop-ins for a service, in systemd's order."""
     folders = (_UNITS / "service.d", _UNITS / f"{unit}.service.d")
     files = {file.name: file for folder in folders for file in folder.glob("*.conf")}
-    found = (line.strip() for name in sorted(files) for line in lines(files[name]))
-    return [re.sub(r"\s*=\s*", "=", line, count=1) for line in found]
+    stripped = (line.strip() for name in sorted(files) for line in lines(files[name]))
+    return [re.sub(r"\s*=\s*", "=", line, count=1) for line in stripped]
 
 
 def _runs(unit: str) -> bool:
@@ -74,50 +79,58 @@ def _runs(unit: str) -> bool:
 
 
 def closed(ports: list[int]) -> list[int]:
-    """None when firewalld does not run, or has rules beside those of its zones."""
-    if not ports:  # it takes its time to answer
+    """Return the ports that firewalld blocks; none if it does not run, or has rules outside its
+    zones.
+    """
+    if not ports:  # firewall-cmd is slow
         return []
     try:
-        said = subprocess.run([_FIREWALL, "--list-all-zones"], capture_output=True, text=True,
+        listing = subprocess.run([_FIREWALL, "--list-all-zones"], capture_output=True, text=True,
                               check=False, timeout=60)  # fmt: skip
     except FileNotFoundError:
         return []
     direct = re.search("<(rule|passthrough)", "\n".join(lines(_FIREWALLD[0] / "direct.xml")))
-    if said.returncode or direct or any(_FIREWALLD[0].glob("policies/*.xml")):
+    if listing.returncode or direct or any(_FIREWALLD[0].glob("policies/*.xml")):
         return []
-    named = re.search(
+    default_zone = re.search(
         r"^DefaultZone=(\S+)", "\n".join(lines(_FIREWALLD[0] / "firewalld.conf")), re.M
     )
-    # Nobody comes through the others.
-    active = re.compile(rf"{re.escape(named[1] if named else 'public')}\s|\S+ \(.*active")
-    zones = re.split(r"\n\n(?=\S)", said.stdout)
-    found = [item for zone in zones if active.match(zone) for item in opened(zone)]
-    return [port for port in ports if not any(first <= port <= last for first, last in found)]
+    # Only the default zone and active zones receive traffic.
+    active = re.compile(
+        rf"{re.escape(default_zone[1] if default_zone else 'public')}\s|\S+ \(.*active"
+    )
+    zones = re.split(r"\n\n(?=\S)", listing.stdout)
+    open_ranges = [item for zone in zones if active.match(zone) for item in opened(zone)]
+    return [port for port in ports if not any(first <= port <= last for first, last in open_ranges)]
 
 
 def opened(zone: str) -> Iterator[tuple[int, int]]:
-    """Ports of TCP that a zone lets in, whoever it is, the first and the last of each range."""
-    told = dict(re.findall(r"^  ([\w -]+): ?(.*)$", zone, re.M))
-    ranges = re.findall(r"([\d-]+)/tcp", told.get("ports", ""))
-    services = told.get("services", "").split()
-    if told.get("target") == "ACCEPT":
+    """Yield the first and last port of each TCP range that a firewalld zone opens to any source."""
+    fields = dict(re.findall(r"^  ([\w -]+): ?(.*)$", zone, re.M))
+    ranges = re.findall(r"([\d-]+)/tcp", fields.get("ports", ""))
+    services = fields.get("services", "").split()
+    if fields.get("target") == "ACCEPT":
         ranges.append("0-65535")
     for rule in re.findall(r"^\s+(rule .*\baccept)\b", zone, re.M):
-        named = re.findall(r'service name="([^"]+)"', rule)
-        ported = re.findall(r'(?<!-)\bport port="([\d-]+)" protocol="tcp"', rule)
-        services += named
-        ranges += ported or ([] if named or " port " in rule or "protocol" in rule else ["0-65535"])
+        rule_services = re.findall(r'service name="([^"]+)"', rule)
+        rule_ports = re.findall(r'(?<!-)\bport port="([\d-]+)" protocol="tcp"', rule)
+        services += rule_services
+        ranges += rule_ports or (
+            [] if rule_services or " port " in rule or "protocol" in rule else ["0-65535"]
+        )
     for service in services:
         files = [folder / f"services/{service}.xml" for folder in _FIREWALLD]
         text = next(("\n".join(lines(file)) for file in files if file.exists()), "")
-        ranges += [found for found in re.findall(_PORT, text) if found]
-    for item in ranges:
-        first, _, last = item.partition("-")
+        ranges += [port for port in re.findall(_PORT, text) if port]
+    for port_range in ranges:
+        first, _, last = port_range.partition("-")
         yield int(first), int(last or first)
 
 
 def unread(folders: list[str]) -> list[str]:
-    """None when fapolicyd does not run, or forbids nothing."""
+    """Return the folders that fapolicyd does not open to all; none if it is stopped or
+    permissive.
+    """
     if not _FAPOLICYD.exists() or "permissive = 1" in lines(_FAPOLICYD / "fapolicyd.conf"):
         return []
     if not _runs("fapolicyd"):

@@ -1,4 +1,6 @@
-"""A systemd service with its data and its key and trust stores."""
+"""Probes a systemd service: its state, its disk usage, and the configuration and stores it has
+loaded.
+"""
 
 from __future__ import annotations
 
@@ -27,13 +29,14 @@ _MOST_READ = 1 << 16
 
 @dataclass(frozen=True)
 class Service:
-    """A service on a host.
+    """The observed state of a systemd service on a host.
 
-    ``started_with`` is what its ExecStartPre recorded, and the process since: name -> digest, and
-    ``stores`` the digest over the key and trust stores on disk. ``silent`` is whether it runs but
-    does not answer, and ``askable`` whether the host has the stores to ask with. ``full`` are mount
-    points of its data that have little room, by how much of them is used, in percent.
-    ``under_way`` is whether systemd starts or stops it just now, as one that keeps crashing.
+    :param started_with: digests by name, as recorded by its ExecStartPre and by the process since.
+    :param stores: the digest of the keystores and truststores on disk.
+    :param silent: it is running, but does not respond.
+    :param askable: the host has the stores that are needed to query it.
+    :param full: the percentage used of each nearly full mount point of its data.
+    :param under_way: systemd is starting or stopping it right now, as in a crash loop.
     """
 
     running: bool = False
@@ -48,28 +51,34 @@ class Service:
 
     @property
     def configuration(self) -> dict[str, str]:
-        """What it was started with, but for the stores, which it may have read again since."""
-        return {key: it for key, it in self.started_with.items() if key not in (STORES, RENEWED)}
+        """The digests that the process started with, except of the stores, which it may have
+        reloaded.
+        """
+        return {
+            key: value for key, value in self.started_with.items() if key not in (STORES, RENEWED)
+        }
 
     @property
     def uses_stores(self) -> bool:
-        """Whether the process uses the stores that are on disk, or will once it starts. It is known
-        of one that does not answer too, which may go on at any moment."""
+        """Whether the process uses the stores on disk, or will once it starts.
+
+        This is known even for an unresponsive process, which may resume at any moment.
+        """
         used = self.started_with.get(RENEWED) or self.started_with.get(STORES)
         return not self.running or used == self.stores
 
 
 def service(unit: str, data: list[str], stores: list[str]) -> dict[str, Any]:
-    """What is the same for each `Service`.
+    """Return the fields of `Service` that are read the same way for every service.
 
-    :param data: folders of it.
-    :param stores: files in the order of their names.
+    :param data: the service's data folders.
+    :param stores: its keystore and truststore files, sorted by name.
     """
-    shown = unit_state(unit, "ActiveState", "UnitFileState")
+    unit_properties = unit_state(unit, "ActiveState", "UnitFileState")
     return {
-        "running": shown["ActiveState"] in _RUNS,
-        "under_way": shown["ActiveState"] in _UNDER_WAY,
-        "enabled": shown["UnitFileState"] == "enabled",
+        "running": unit_properties["ActiveState"] in _RUNS,
+        "under_way": unit_properties["ActiveState"] in _UNDER_WAY,
+        "enabled": unit_properties["UnitFileState"] == "enabled",
         "started_with": started_with(unit),
         "stores": stores_digest(stores),
         "askable": all(Path(file).exists() and Path(file).stat().st_size for file in stores),
@@ -78,14 +87,14 @@ def service(unit: str, data: list[str], stores: list[str]) -> dict[str, Any]:
 
 
 def unit_state(unit: str, *names: str) -> dict[str, str]:
-    said = printed("systemctl", "show", "-p", ",".join(names), f"{unit}.service")
-    return dict(line.partition("=")[::2] for line in said.splitlines() if "=" in line)
+    output = printed("systemctl", "show", "-p", ",".join(names), f"{unit}.service")
+    return dict(line.partition("=")[::2] for line in output.splitlines() if "=" in line)
 
 
 def is_older(time: str, *files: Path) -> bool:
-    """Than any of them.
+    """Return whether a time is before the last modification of any of the files.
 
-    :param time: as systemd shows it.
+    :param time: a timestamp as systemd shows it.
     """
     written = [int(file.stat().st_mtime) for file in files if file.exists()]
     return bool(written) and _seconds(time) < max(written)
@@ -103,13 +112,19 @@ def _seconds(shown: str) -> float:
 
 
 def started_with(unit: str) -> dict[str, str]:
-    """What the unit recorded at its start, and the process since."""
+    """Return the digests, by name, that the unit recorded at its start and the process has recorded
+    since.
+    """
     texts = (said_by(unit, name) for name in ("started-with", "stores"))
     return dict(re.findall(r"^([a-z]+) ([0-9a-f]{64})$", "\n".join(texts), re.MULTILINE))
 
 
 def said_by(unit: str, name: str) -> str:
-    """A file of the service's own, which can put anything there; empty when there is none."""
+    """Return the start of a file in the service's runtime directory, or an empty string if there is
+    none.
+
+    The content is untrusted, as the service can write anything there.
+    """
     try:
         with regular(f"/run/strongbox-{unit}/{name}") as file:
             return (file.read(_MOST_READ) or b"").decode(errors="replace")
@@ -118,20 +133,25 @@ def said_by(unit: str, name: str) -> str:
 
 
 def stores_digest(stores: list[str]) -> str:
-    """As the unit makes it, which has a shell: see `roles.common.java_host`. When one is missing it
-    is another than any unit has started with, and so when there is a link in its place."""
-    there = (file for file in stores if Path(file).is_file() and not Path(file).is_symlink())
-    text = "".join(f"{digest(file)}  {file}\n" for file in there)
+    """Return one SHA-256 over the store files, as the unit's shell computes it
+    (`roles.common.java_host`).
+
+    If a file is missing or is a link, the digest matches none that a unit has started with.
+    """
+    existing = (file for file in stores if Path(file).is_file() and not Path(file).is_symlink())
+    text = "".join(f"{digest(file)}  {file}\n" for file in existing)
     return hashlib.sha256(text.encode()).hexdigest()
 
 
 def full(folder: str) -> tuple[str, int] | None:
-    """Where it is mounted, and how many percent are used when there is little room."""
-    place = Path(folder)
-    if not place.exists():
+    """Return a folder's mount point and the percentage used, or None if that is below 85%."""
+    path = Path(folder)
+    if not path.exists():
         return None
-    found = os.statvfs(folder)
-    used = found.f_blocks - found.f_bfree
-    percent = -(-100 * used // ((used + found.f_bavail) or 1))  # rounded up, as df does it
-    mount = next(it for it in (place.resolve(), *place.resolve().parents) if os.path.ismount(it))
+    usage = os.statvfs(folder)
+    used = usage.f_blocks - usage.f_bfree
+    percent = -(-100 * used // ((used + usage.f_bavail) or 1))  # rounded up, as df does it
+    mount = next(
+        parent for parent in (path.resolve(), *path.resolve().parents) if os.path.ismount(parent)
+    )
     return (str(mount), percent) if percent >= _FULL else None

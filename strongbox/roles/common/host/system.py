@@ -1,4 +1,4 @@
-"""What several questions to a host need: its files, and what its commands print."""
+"""Helpers that probes share: reading system files, running commands, and time limits."""
 
 from __future__ import annotations
 
@@ -15,34 +15,40 @@ _ANSWERS_S = 30
 
 
 def lines(path: Path | str, errors: str = "replace") -> list[str]:
-    """Of a file of the system's; none when there is no such file."""
+    """Return the lines of a file, or an empty list if it does not exist."""
     text = Path(path).read_bytes().decode(errors=errors) if Path(path).exists() else ""
     return text.removesuffix("\n").split("\n") if text else []
 
 
 def listens(port: int) -> bool:
-    """Whether anything does so there."""
-    waiting = re.compile(rf":{port:04X} 0*:0000 0A ")
-    return any(waiting.search(line) for it in ("tcp", "tcp6") for line in lines(f"/proc/net/{it}"))
+    """Return whether any process of this host listens on a TCP port."""
+    listening = re.compile(rf":{port:04X} 0*:0000 0A ")
+    return any(
+        listening.search(line)
+        for family in ("tcp", "tcp6")
+        for line in lines(f"/proc/net/{family}")
+    )
 
 
 def printed(*command: str) -> str:
-    """What a command of the system prints, if it succeeds."""
+    """Run a command and return its output; raise an error if it fails or takes over 30 seconds."""
     done = subprocess.run(command, capture_output=True, text=True, check=True, timeout=_ANSWERS_S)
     return done.stdout
 
 
 class Late(Exception):
-    """No error of the system's, so nobody takes it for one."""
+    """Interrupts a call that takes too long. It is no OSError, so that handlers of those let it
+    pass.
+    """
 
 
 def within(seconds: int, act: Callable[[], T]) -> T | None:
-    """What it returns; None when that takes longer."""
+    """Call *act* and return its result, or None if it takes longer than *seconds*."""
 
-    def end(*_: object) -> None:
+    def on_alarm(*_: object) -> None:
         raise Late
 
-    signal.signal(signal.SIGALRM, end)
+    signal.signal(signal.SIGALRM, on_alarm)
     signal.alarm(seconds)
     try:
         return act()

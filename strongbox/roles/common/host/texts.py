@@ -1,4 +1,4 @@
-"""What text files say."""
+"""Probes that read text files and properties files on a host."""
 
 from __future__ import annotations
 
@@ -8,15 +8,17 @@ from strongbox.roles.common.redact import mask
 
 
 def texts(paths: list[str]) -> dict[str, list[str]]:
-    """Their lines, with the values of secret settings masked before they travel."""
-    found = {}
+    """Return the lines of each file, with secrets masked before they leave the host."""
+    contents = {}
     for path in paths:
         with regular(path) as file:
-            found[path] = mask(file.read()).decode(errors="replace").splitlines()
-    return found
+            contents[path] = mask(file.read()).decode(errors="replace").splitlines()
+    return contents
 
 
 def properties(file: str, names: list[str]) -> dict[str, str]:
-    """What a properties file says of these; nothing where there is none."""
+    """Return the values of the named keys in a properties file; empty if the file does
+    not exist.
+    """
     found = dict(line.split("=", 1) for line in lines(file) if "=" in line)
     return {name: value for name, value in found.items() if name in names}

@@ -1,4 +1,4 @@
-"""Tries what a run will rely on, and reports every failure. It leaves nothing behind.
+"""Self-tests the features of a host that a run will rely on, reports every failure, and cleans up.
 
 Runs on hosts, as root: ``python3 -I -c THIS``, see `roles.common.programs`. The fields of each
 `Trial` come on stdin, in JSON.
@@ -30,8 +30,9 @@ _NO_CAUSE = re.compile("^Starting |^Failed to start |Failed with result ")
 
 @dataclass(frozen=True)
 class Trial:
-    """
-    :param what: is tried; the subject of the message.
+    """One self-test of a host: a shell script, or a systemd unit that must start.
+
+    :param what: the feature under test; the subject of the failure message.
     :param fix: what to do if it fails.
     :param script: for a shell, in an empty folder on a tmpfs.
     :param service: instead of a script, the ``[Service]`` section of a unit that is started.
@@ -46,7 +47,7 @@ class Trial:
 
 
 def attempt(*command: str) -> str:
-    """Return why a command failed, or an empty string."""
+    """Run a command, and return why it failed or an empty string."""
     try:
         done = subprocess.run(
             command, cwd=_WORK, stdin=subprocess.DEVNULL, stdout=subprocess.DEVNULL,
@@ -56,12 +57,12 @@ def attempt(*command: str) -> str:
         return f"it did not end within {_LIMIT_S} s"
     except OSError as error:
         return str(error)
-    said = "; ".join(done.stderr.strip().splitlines()[-3:])[-400:]
-    return (said or f"exit status {done.returncode}") if done.returncode else ""
+    stderr_tail = "; ".join(done.stderr.strip().splitlines()[-3:])[-400:]
+    return (stderr_tail or f"exit status {done.returncode}") if done.returncode else ""
 
 
 def unit_text(trial: Trial) -> str:
-    """Return the trial's unit, with the administrator's changes to its sandbox."""
+    """Return the unit file of a self-test, with the administrator's changes to its sandbox."""
     own = trial.service.splitlines()
     names = {line.partition("=")[0] for line in own if not line.startswith(_NOT_OVERRIDDEN)}
     changed = [line for line in drop_ins(trial.like) if line.partition("=")[0] in names]
@@ -70,7 +71,7 @@ def unit_text(trial: Trial) -> str:
 
 
 def start(trial: Trial) -> str:
-    """Return why the trial's unit failed, or an empty string.
+    """Start a self-test's unit, and return why it failed or an empty string.
 
     It is a file, not systemd-run's: only then does systemd treat directives as for a real unit.
     """
@@ -98,8 +99,8 @@ def clean_up() -> None:
 
 
 def failures(trials: list[Trial]) -> list[str]:
-    """Run all trials, and return one line for each that failed."""
-    found = []
+    """Run all self-tests, and return one line for each that failed."""
+    messages = []
     for trial in trials:
         clean_up()
         _WORK.mkdir(mode=0o700)
@@ -108,8 +109,8 @@ def failures(trials: list[Trial]) -> list[str]:
         finally:
             clean_up()
         if why:
-            found.append(f"{trial.what} failed: {why}. To fix it, {trial.fix}")
-    return found
+            messages.append(f"{trial.what} failed: {why}. To fix it, {trial.fix}")
+    return messages
 
 
 if __name__ == "__main__":
