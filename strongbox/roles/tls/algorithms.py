@@ -1,4 +1,4 @@
-"""Names the key or signature algorithm for which an external CA's chain is refused. Pure."""
+"""Explains which key or signature algorithm makes an external CA's chain unacceptable. Pure."""
 
 from __future__ import annotations
 
@@ -21,20 +21,20 @@ _EXPLICIT_CURVE = bytes.fromhex("06072a8648ce3d020130")
 
 
 def unsupported(chain: Sequence[x509.Certificate]) -> str:
-    """Say which certificate has an algorithm that not all clients accept, and what to do.
+    """Return a message naming the certificate whose algorithm not all clients accept, and the fix.
 
     :param chain: from the leaf up to the root.
     """
-    for item in chain[1:]:
-        if key := _unsupported_key(item):
+    for cert in chain[1:]:
+        if key := _unsupported_key(cert):
             return (
-                f"the CA {item.subject.rfc4514_string()} has {key}, which not all Kafka clients "
+                f"the CA {cert.subject.rfc4514_string()} has {key}, which not all Kafka clients "
                 "accept; use a CA with an RSA key or a named curve P-256, P-384 or P-521"
             )
-    for item in chain[:-1]:
-        if (digest := _digest(item)) not in ("SHA256", "SHA384", "SHA512"):
+    for cert in chain[:-1]:
+        if (digest := _digest(cert)) not in ("SHA256", "SHA384", "SHA512"):
             return (
-                f"{item.subject.rfc4514_string()} is signed with {digest}; have it signed with "
+                f"{cert.subject.rfc4514_string()} is signed with {digest}; have it signed with "
                 "SHA-256, SHA-384 or SHA-512"
             )
     return (
@@ -44,6 +44,9 @@ def unsupported(chain: Sequence[x509.Certificate]) -> str:
 
 
 def _unsupported_key(certificate: x509.Certificate) -> str:
+    """Describe the certificate's key if not all clients accept it; otherwise return an empty
+    string.
+    """
     algorithm = certificate.public_key_algorithm_oid
     if algorithm == PublicKeyAlgorithmOID.RSAES_PKCS1_v1_5:
         return ""

@@ -24,29 +24,40 @@ def manifests(
     Raises ManifestError if the directory is inconsistent, has lost a manifest, or would make the
     host trust a generation again that it has dropped.
     """
-    found = {name: manifest.load(authorities, name, now) for name in authorities.generations}
-    unsigned = [item for item in found.values() if not item.signed]
+    by_ca = {name: manifest.load(authorities, name, now) for name in authorities.generations}
+    unsigned = [item for item in by_ca.values() if not item.signed]
     if unsigned and any(store.ca_signed for store in seen.values()):
         raise manifest.removed(unsigned[0].path)
     anchored = []
     for name in dict.fromkeys(store.spec.authority for store in certificates.stores.values()):
         generations = authorities.generations[name]
-        own = [seen[base] for base, it in certificates.stores.items() if it.spec.authority is name]
-        trusted = [item for item in generations if any(item.certificate in s.trusted for s in own)]
-        _refuse_older(found[name], trusted)
+        ca_stores = [
+            seen[base]
+            for base, entry in certificates.stores.items()
+            if entry.spec.authority is name
+        ]
+        trusted = [
+            item for item in generations if any(item.certificate in s.trusted for s in ca_stores)
+        ]
+        _refuse_older(by_ca[name], trusted)
         # The issuer of a host's certificate is an anchor too, should its truststore be lost.
-        leaves = [store.leaf for store in own if store.leaf]
-        issuers = [it for it in generations if any(signed_by(x, it.certificate) for x in leaves)]
-        anchored.append((found[name], [item.certificate for item in (*trusted, *issuers)]))
+        leaves = [store.leaf for store in ca_stores if store.leaf]
+        issuers = [
+            entry for entry in generations if any(signed_by(x, entry.certificate) for x in leaves)
+        ]
+        anchored.append((by_ca[name], [item.certificate for item in (*trusted, *issuers)]))
     return anchored
 
 
 def _refuse_older(found: Manifest, trusted: list[Authority]) -> None:
-    """A manifest from before a generation was retired is still validly signed."""
-    for item in found.trusted if trusted else ():
-        if item not in trusted and item.generation < trusted[-1].generation:
+    """Raise ManifestError if the directory trusts an old CA generation that the host has dropped.
+
+    Signatures cannot detect this: a manifest from before the retirement is still validly signed.
+    """
+    for ca in found.trusted if trusted else ():
+        if ca not in trusted and ca.generation < trusted[-1].generation:
             raise ManifestError(
-                f"{item.path} is not retired in the CA directory, but the host has replaced it "
+                f"{ca.path} is not retired in the CA directory, but the host has replaced it "
                 f"with the newer CA generation g{trusted[-1].generation}: get the newest copy of "
                 "the CA directory (git pull)"
             )
@@ -59,6 +70,10 @@ def prove(
     now: datetime.datetime,
     keyring: Keyring,
 ) -> None:
-    """Raise unless the host's anchors, or else the passphrase, prove every CA that it uses."""
-    for own, anchors in manifests(certificates, seen, authorities, now):
-        own.prove(keyring, anchors)
+    """Authenticate each CA that the host uses, against the host's trust anchors or else the CA's
+    key.
+
+    Raises an OperatorError if a CA cannot be authenticated.
+    """
+    for ca_manifest, anchors in manifests(certificates, seen, authorities, now):
+        ca_manifest.prove(keyring, anchors)

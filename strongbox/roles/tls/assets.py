@@ -1,4 +1,4 @@
-"""The certificates of hosts, clients and CAs with their keys, for the inventory."""
+"""Lists the certificates and keys of hosts, clients and CAs for the key inventory."""
 
 from __future__ import annotations
 
@@ -40,7 +40,10 @@ def ca_key_place(ca: Authority) -> str:
 
 
 def ca_key_protection(ca: Authority, declared: Sequence[KeyServiceSettings] = ()) -> str:
-    """Return what protects a CA's private key. Contacts no service: `key_check` does that."""
+    """Describe how a CA's private key is protected, without contacting a key service.
+
+    The `key_check` module verifies the protection.
+    """
     if not ca.reference:
         return "the CA passphrase (age, scrypt)"
     access = "PIN" if ca.reference.kind == "pkcs11" else "policies"
@@ -50,7 +53,11 @@ def ca_key_protection(ca: Authority, declared: Sequence[KeyServiceSettings] = ()
 def certificate_asset(
     certificate: x509.Certificate, name: str, purpose: str, place: str, protection: str
 ) -> Certificate:
-    """Every certificate is issued for a new key, so its start is also the date of the key."""
+    """Build the key inventory's entry for a certificate.
+
+    Every certificate is issued for a new key, so its notBefore date is also the key's creation
+    date.
+    """
     algorithm, bits = _key_algorithm(certificate)
     signature = certificate.signature_algorithm_oid
     return Certificate(
@@ -87,12 +94,13 @@ def _key_algorithm(certificate: x509.Certificate) -> tuple[str, int]:
 def of_stores(
     certificates: HostCertificates, seen: HostStores, authorities: Authorities, protection: str
 ) -> Iterator[Certificate]:
-    """List each keystore's certificate, and the external CAs in its chain and truststore.
+    """Yield inventory entries for each keystore's certificate and the external CAs in its chain and
+    truststore.
 
-    :param protection: of the keystores.
-    :raises CouldNotLook: at the end, if a keystore could not be read.
+    :param protection: describes how the keystore files are protected.
+    :raises CouldNotLook: after the last entry, if a keystore could not be read.
     """
-    own, unreadable = authorities.known(), []
+    own_cas, unreadable = authorities.known(), []
     for base, store in certificates.stores.items():
         observed, name = seen.stores[base], base.rpartition("/")[2]
         if observed.leaf is None:
@@ -107,7 +115,7 @@ def of_stores(
             rotation=f"{RENEW} --data rotate=leaf --data rotate_ca={store.spec.authority}",
         )
         for ca in (*observed.chain[1:], *observed.trusted):
-            if ca not in own:
+            if ca not in own_cas:
                 label = f"external CA {common_name(ca.subject)}"
                 use = "trusted CA" if ca in observed.trusted else "intermediate CA"
                 asset = certificate_asset(ca, label, use, f"store {name}", "its owner")
@@ -119,7 +127,7 @@ def of_stores(
 def of_authorities(
     authorities: Authorities, services: Sequence[KeyServiceSettings] = ()
 ) -> Iterator[Certificate]:
-    """List the generations that are trusted. A retired one is not."""
+    """Yield an inventory entry for each CA generation that is not retired."""
     for ca in authorities.all():
         if ca.stage is not Stage.RETIRED:
             asset = certificate_asset(
@@ -133,7 +141,7 @@ def of_authorities(
 
 
 def of_clients(authorities: Authorities) -> Iterator[Certificate]:
-    """List the newest certificate of each client bundle."""
+    """Yield an inventory entry for the newest certificate of each client bundle."""
     for client in identities.load(authorities.folder):
         if client.has_certificate:
             name = f"client certificate {client.principal} {client.listener}".strip()
@@ -152,6 +160,10 @@ def of_clients(authorities: Authorities) -> Iterator[Certificate]:
 
 
 class CertificateAssets(Part):
+    """Contributes a host's certificates to the key inventory; one host also lists CAs and
+    clients.
+    """
+
     @property
     def assets(self) -> Iterator[Asset]:
         certificates = self.here.certificates

@@ -1,15 +1,15 @@
-"""The cluster's certificate authorities, kept on the operator's machine.
+"""Loads the cluster's certificate authorities (CAs) from the CA directory, and opens their keys.
 
-``<folder>/<authority>-g<generation>.crt`` is the certificate in PEM, and ``….key.age`` its
-PKCS#8 key, encrypted to a passphrase with age (scrypt), in ASCII armour. Both may be committed.
-A key in an HSM or key service has ``….key.json`` instead: see `key_services.reference`.
-Certificates are read without the passphrase; a key is opened only when something is issued.
-Nothing here is authenticated by loading it: see `manifest`.
+The directory is on the operator's machine. ``<folder>/<CA>-g<generation>.crt`` is a CA's
+certificate in PEM, and ``….key.age`` its PKCS#8 key, encrypted to a passphrase with age (scrypt),
+in ASCII armour. Both may be committed. A key in an HSM or key service has ``….key.json`` instead:
+see `key_services.reference`. Reading certificates needs no passphrase; a key is opened only when it
+is needed. Loading does not authenticate the directory: see `manifest`.
 
-A generation that replaces another goes through stages, and the certificate's file name says which
-(`Stage`). The name only ever follows what was seen on the hosts, so one that is behind, as after a
-restore, catches up in the next run of ``deploys/rotate_certs.py``. Only what hosts no longer trust
-is not taken for in use again: such a folder is refused.
+During a CA rotation a generation passes through stages (`Stage`), recorded in the suffix of its
+certificate's file name. The suffix only follows the state observed on the hosts, so an outdated
+one, as after a restore, catches up in the next run of ``deploys/rotate_certs.py``. The exception is
+a generation that hosts no longer trust: a directory that has it in use is refused.
 """
 
 from __future__ import annotations
@@ -53,16 +53,17 @@ _TOO_SLOW, _ATTEMPTS = "Excessive work", 20
 
 
 class Stage(Enum):
-    """How far a generation has come; the value is what its certificate's file name ends in."""
+    """The stage of a CA generation in a rotation. The value is its certificate file's suffix."""
 
-    #: Hosts are being taught to trust it. It issues nothing.
+    #: Being added to the hosts' truststores. It issues nothing yet.
     ANNOUNCED = ".announced.crt"
-    #: Every host trusts it, so clients get certificates of it; servers not yet, as there are
-    #: clients that do not trust it.
+    #: Trusted by every host, so it issues client certificates. It issues no server certificates
+    #: yet, as some clients do not trust it.
     OFFERED = ".offered.crt"
-    #: It issues everything, if it is the newest of that stage.
+    #: The newest generation at this stage issues all certificates.
     ISSUING = ".crt"
-    #: No certificate of it is in use: nobody trusts it any more. Kept to know its certificates by.
+    #: None of its certificates is in use, and it is no longer trusted. Kept to recognise the
+    #: certificates that it issued.
     RETIRED = ".retired.crt"
 
 
@@ -73,15 +74,15 @@ _CERTIFICATE = re.compile(
 
 
 class AuthorityError(OperatorError):
-    """An authority that cannot be used; the message is one line with what to do."""
+    """A CA cannot be used. The message is one line that includes the fix."""
 
 
 class AuthorityMissing(AuthorityError):
-    """A certificate or key file is not there."""
+    """A CA's certificate or key file does not exist."""
 
 
 class WrongPassphrase(AuthorityError):
-    """The passphrase does not open the key."""
+    """The passphrase does not decrypt a CA key."""
 
 
 class KeyFileRefusedError(AuthorityError):
@@ -89,15 +90,17 @@ class KeyFileRefusedError(AuthorityError):
 
 
 class AlreadyThere(AuthorityError):
-    """Nothing to make: authorities are never overwritten."""
+    """The CAs to be created already exist. They are never overwritten."""
 
 
-#: Its former kinds, for deploys that import them.
+#: Former subclasses, kept as aliases for deploys that import them.
 AuthorityDamaged = AuthorityExpired = AuthorityNotYetValid = KeyDoesNotMatch = AuthorityError
 
 
 @dataclass(frozen=True)
 class Authority:
+    """One generation of a CA: its certificate, the location of its key, and its rotation stage."""
+
     name: AuthorityName
     generation: int
     certificate: x509.Certificate
@@ -107,16 +110,18 @@ class Authority:
 
     @property
     def id(self) -> str:
-        """As in ``cluster-g2``."""
+        """The CA's name with its generation, such as ``cluster-g2``."""
         return f"{self.name}-g{self.generation}"
 
     @property
     def path(self) -> Path:
-        """Of its certificate."""
+        """The path of the CA's certificate file, whose suffix depends on the rotation stage."""
         return self.key_path.with_name(f"{self.name}-g{self.generation}{self.stage.value}")
 
     def valid(self, now: datetime.datetime) -> Authority:
-        """This one, when it can issue."""
+        """Return this CA, or raise `AuthorityError` if its certificate is expired or not
+        yet valid.
+        """
         end, start = self.certificate.not_valid_after_utc, self.certificate.not_valid_before_utc
         if now > end:
             raise AuthorityError(
@@ -134,7 +139,10 @@ class Authority:
 
 
 class _Generations(dict[AuthorityName, tuple["Authority", ...]]):
-    """By authority. Only whoever needs one that is not there knows that it should be."""
+    """Maps a CA's name to its generations, and raises `AuthorityMissing` for an absent CA.
+
+    The error is raised on lookup, because only the caller knows whether the cluster needs that CA.
+    """
 
     def __init__(self, folder: Path, found: Mapping[AuthorityName, tuple[Authority, ...]]) -> None:
         super().__init__(found)
@@ -153,9 +161,9 @@ def _missing(which: str, folder: Path) -> AuthorityMissing:
 
 @dataclass(frozen=True)
 class Authorities:
-    """All generations of the authorities of a cluster, oldest first.
+    """All generations of each of a cluster's CAs, oldest first.
 
-    One with controllers needs none for ZooKeeper.
+    A KRaft cluster needs no ``zookeeper`` CA.
     """
 
     cluster: str
@@ -163,44 +171,53 @@ class Authorities:
     generations: Mapping[AuthorityName, tuple[Authority, ...]]
 
     def current(self, name: AuthorityName, now: datetime.datetime) -> Authority:
-        """The generation that issues to hosts."""
+        """Return the CA generation that issues host certificates. Raise if it is not valid at
+        *now*.
+        """
         return self.newest(name, Stage.ISSUING).valid(now)
 
     def expired(self, name: AuthorityName, now: datetime.datetime) -> bool:
-        """Whether the generation that issues to hosts has ended."""
+        """Return whether the CA generation that issues host certificates has expired."""
         return now > self.newest(name, Stage.ISSUING).certificate.not_valid_after_utc
 
     def for_clients(self, name: AuthorityName, now: datetime.datetime) -> Authority:
-        """The generation that issues to applications and operators: they change first."""
+        """Return the CA generation that issues certificates to applications and operators.
+
+        In a rotation they switch to the new generation before the hosts do.
+        """
         return self.newest(name, Stage.ISSUING, Stage.OFFERED).valid(now)
 
     def newest(self, name: AuthorityName, *stages: Stage) -> Authority:
-        """The last generation that is at one of these stages."""
+        """Return the CA's newest generation that is at one of the given rotation stages."""
         return [item for item in self.generations[name] if item.stage in stages][-1]
 
     def generation(self, name: AuthorityName, number: int) -> Authority:
         return next(item for item in self.generations[name] if item.generation == number)
 
     def successor(self, name: AuthorityName) -> Authority | None:
-        """The generation that is to replace the current one, while it does not issue to hosts."""
+        """Return the CA's next generation while it is announced or offered; otherwise None."""
         newest = self.generations[name][-1]
         return newest if newest.stage in (Stage.ANNOUNCED, Stage.OFFERED) else None
 
     def successors(self, name: AuthorityName) -> tuple[x509.Certificate, ...]:
-        """As `successor`, to be known by."""
+        """Return the certificate of the CA's pending next generation as a tuple, empty if there is
+        none.
+        """
         newer = self.successor(name)
         return (newer.certificate,) if newer else ()
 
     def replaced(self, name: AuthorityName) -> tuple[Authority, ...]:
-        """Generations that are trusted still, though a newer one issues everything."""
+        """Return the CA's generations that are still trusted, though a newer one issues all
+        certificates.
+        """
         return tuple(item for item in self.generations[name] if item.stage is Stage.ISSUING)[:-1]
 
     def replacing(self, name: AuthorityName) -> bool:
-        """Whether one generation is taking the place of another."""
+        """Return whether a rotation of the CA is in progress."""
         return bool(self.successor(name) or self.replaced(name))
 
     def replaced_since(self, name: AuthorityName, moment: datetime.datetime) -> bool:
-        """Whether the newest generation took the place of another after that moment."""
+        """Return whether a rotation created the CA's newest generation after *moment*."""
         newest = self.generations[name][-1]
         return newest.generation > 1 and newest.certificate.not_valid_before_utc > moment
 
@@ -208,16 +225,19 @@ class Authorities:
         return chain.from_iterable(self.generations.values())
 
     def known(self) -> tuple[x509.Certificate, ...]:
-        """Every generation of all three, expired and retired ones too."""
+        """Return the certificate of every generation of every CA, including expired and retired
+        ones.
+        """
         return tuple(item.certificate for item in self.all())
 
     def retired(self) -> tuple[x509.Certificate, ...]:
-        """Generations that nobody trusts any more, of all three."""
+        """Return the certificates of the retired generations of every CA."""
         return tuple(item.certificate for item in self.all() if item.stage is Stage.RETIRED)
 
     def trusted(self, name: AuthorityName, now: datetime.datetime) -> tuple[x509.Certificate, ...]:
-        """What truststores hold: every generation that is in use or will be and has not expired,
-        newest first."""
+        """Return the CA's certificates for truststores: neither retired nor expired,
+        newest first.
+        """
         return tuple(
             authority.certificate
             for authority in reversed(self.generations[name])
@@ -231,34 +251,39 @@ def folder_of(authority_dir: str | Path, cluster: str) -> Path:
 
 
 def load(authority_dir: str | Path, cluster: str) -> Authorities:
-    """Reads the certificates; needs no passphrase.
+    """Read the certificates of a cluster's CAs from the CA directory. Needs no passphrase.
 
-    That of ZooKeeper may be missing altogether, until somebody needs it.
+    A missing ``zookeeper`` CA is an error only once it is looked up.
     """
     folder = folder_of(authority_dir, cluster)
-    found: dict[AuthorityName, dict[int, Authority]] = {name: {} for name in AuthorityName}
+    by_name: dict[AuthorityName, dict[int, Authority]] = {name: {} for name in AuthorityName}
     for name, generation, stage, path in certificate_files(folder):
         certificate = _read_certificate(path, cluster, name, generation)
-        if generation in found[name]:
+        if generation in by_name[name]:
             raise AuthorityError(
-                f"{path} and {found[name][generation].path.name} are the same CA: remove the one "
+                f"{path} and {by_name[name][generation].path.name} are the same CA: remove the one "
                 "at the earlier stage of rotation (in order: .announced.crt, .offered.crt, .crt, "
                 ".retired.crt)"
             )
         key_path = key_path_of(folder, name, generation)
-        held = reference.read(key_path, cluster) if key_path.suffix == ".json" else None
-        found[name][generation] = Authority(name, generation, certificate, key_path, stage, held)
-    if not found[AuthorityName.ZOOKEEPER] and any(found.values()):
-        del found[AuthorityName.ZOOKEEPER]
+        key_reference = reference.read(key_path, cluster) if key_path.suffix == ".json" else None
+        by_name[name][generation] = Authority(
+            name, generation, certificate, key_path, stage, key_reference
+        )
+    if not by_name[AuthorityName.ZOOKEEPER] and any(by_name.values()):
+        del by_name[AuthorityName.ZOOKEEPER]
     missing = [
         name
-        for name, items in found.items()
-        if not any(item.stage is Stage.ISSUING for item in items.values())
+        for name, generations in by_name.items()
+        if not any(item.stage is Stage.ISSUING for item in generations.values())
     ]
     if missing:
-        which = "no CAs" if len(missing) == len(found) else f"no {missing[0]} CA"
+        which = "no CAs" if len(missing) == len(by_name) else f"no {missing[0]} CA"
         raise _missing(which, folder)
-    ordered = {name: tuple(items[key] for key in sorted(items)) for name, items in found.items()}
+    ordered = {
+        name: tuple(generations[key] for key in sorted(generations))
+        for name, generations in by_name.items()
+    }
     authorities = Authorities(cluster, folder, _Generations(folder, ordered))
     for name in ordered:
         for authority in (authorities.newest(name, Stage.ISSUING), authorities.successor(name)):
@@ -268,7 +293,10 @@ def load(authority_dir: str | Path, cluster: str) -> Authorities:
 
 
 def certificate_files(folder: Path) -> Iterator[tuple[AuthorityName, int, Stage, Path]]:
-    """:raises AuthorityError: when the folder cannot be read."""
+    """Yield the CA name, generation, stage and path of each CA certificate file in the folder.
+
+    :raises AuthorityError: if the folder cannot be read.
+    """
     try:
         paths = sorted(folder.iterdir())
     except FileNotFoundError:
@@ -285,13 +313,16 @@ def certificate_files(folder: Path) -> Iterator[tuple[AuthorityName, int, Stage,
 
 def key_path_of(folder: Path, name: AuthorityName, generation: int) -> Path:
     """Return the path of a generation's key reference if it has one, else of its key file."""
-    held = folder / f"{name}-g{generation}{reference.SUFFIX}"
-    return held if held.exists() else folder / f"{name}-g{generation}{_KEY_SUFFIX}"
+    reference_path = folder / f"{name}-g{generation}{reference.SUFFIX}"
+    return (
+        reference_path if reference_path.exists() else folder / f"{name}-g{generation}{_KEY_SUFFIX}"
+    )
 
 
 def _read_certificate(
     path: Path, cluster: str, name: AuthorityName, generation: int
 ) -> x509.Certificate:
+    """Read a CA certificate, and check that it is self-signed and has the expected subject."""
     try:
         text = decode(path.read_bytes(), "replace")
         certificate = x509.load_pem_x509_certificate(text.encode())
@@ -307,20 +338,20 @@ def _read_certificate(
         raise AuthorityError(
             f"{path} is damaged or is not a CA certificate: restore it from a backup"
         ) from None
-    wanted = authority_subject(cluster, name, generation)
-    if certificate.subject != wanted or not constraints.ca:
+    expected_subject = authority_subject(cluster, name, generation)
+    if certificate.subject != expected_subject or not constraints.ca:
         raise AuthorityError(
             f"{path} is the certificate of {certificate.subject.rfc4514_string()}, not of the CA "
-            f"{wanted.rfc4514_string()}: restore the right one from a backup"
+            f"{expected_subject.rfc4514_string()}: restore the right one from a backup"
         )
     return certificate
 
 
 class Keyring:
-    """Opens the authorities' keys on first use and keeps them for this process.
+    """Opens CA private keys on first use, and caches them in memory.
 
-    Opening takes one to two seconds, as scrypt is meant to. Safe for threads and greenlets: the
-    others wait while one opens a key.
+    Decrypting a key takes one to two seconds, by scrypt's design. Safe for threads and greenlets:
+    other callers wait while one opens a key.
     """
 
     def __init__(
@@ -328,12 +359,14 @@ class Keyring:
     ) -> None:
         self.service = settings.ca_key_service if settings else None
         self.services = settings.ca_key_services if settings else ()
-        # Otherwise whoever knows a former passphrase could add a CA, and have it proven.
+        # With a key service, key files are refused by default: anyone who knows a former passphrase
+        # could otherwise add a CA that passes authentication.
         self._accepts_files = not (settings and self.service) or settings.ca_old_key_files
         self._read = passphrase
         self._lock = RLock()
         self._passphrase: Passphrase | None = None
-        # Or why one cannot be opened: every host of a run asks, and to find out takes seconds.
+        # Failures are cached too: every host of a run requests the key, and an attempt takes
+        # seconds.
         self._keys: dict[Path, PrivateKey | OperatorError] = {}
         self._labels: dict[Path, str] = {}
 
@@ -342,12 +375,18 @@ class Keyring:
         return cls(lambda: read(settings.passphrase_source), settings)
 
     def passphrase(self) -> Passphrase:
-        """:raises SecretError: when it cannot be read."""
+        """Return the CA passphrase, reading it on first use.
+
+        :raises SecretError: if it cannot be read.
+        """
         with self._lock:
             self._passphrase = self._passphrase or self._read()
             return self._passphrase
 
     def key(self, authority: Authority) -> PrivateKey:
+        """Return the CA's private key, opened on first use and checked against the CA's
+        certificate.
+        """
         path = authority.key_path
         with self._lock:
             if path not in self._keys:
@@ -379,7 +418,9 @@ class Keyring:
         return open_labelled(path, self.passphrase())
 
     def label(self, authority: Authority) -> str:
-        """Return the key's `key_label`; empty if the key is older than manifests."""
+        """Open the CA's key and return its `key_label`, which is empty for keys that predate
+        manifests.
+        """
         self.key(authority)
         return self._labels.get(authority.key_path, "")
 
@@ -390,7 +431,9 @@ class Keyring:
         lifetime: datetime.timedelta,
         now: datetime.datetime,
     ) -> Leaf:
-        """A new leaf from *authority*, which must be the one that *spec* names."""
+        """Issue a leaf certificate with a new key from *authority*, which must be the CA that
+        *spec* names.
+        """
         if authority.name is not spec.authority:
             raise LeafError(
                 f"a certificate of {spec.authority} was requested from the CA {authority.name}: "
@@ -401,12 +444,15 @@ class Keyring:
 
 
 def can_open_keys(settings: TlsSettings) -> bool:
-    """Whether a key service or the passphrase is there to be asked. Contacts nothing."""
+    """Return whether a key service is declared or the passphrase is available. Contacts nothing."""
     return bool(settings.ca_key_services) or is_available(settings.passphrase_source)
 
 
 def key_label(cluster: str, name: AuthorityName, generation: int) -> str:
-    """Return the line that is encrypted with a CA key, before its PEM, from data format 5 on."""
+    """Return the line that ties a key to its cluster, CA and generation.
+
+    From data format 5 on, this line is encrypted together with the key, ahead of its PEM.
+    """
     return f"{_LABEL}{cluster} {name} g{generation}"
 
 
@@ -432,7 +478,7 @@ def open_labelled(path: Path, passphrase: Passphrase) -> tuple[PrivateKey, str]:
         line = pem.partition(b"\n")[0].decode(errors="replace").strip()
         return keys.from_pem(pem), line if line.startswith(_LABEL) else ""
     except pyrage.DecryptError as error:
-        # age tells them apart only by this text.
+        # Only this text distinguishes a wrong passphrase from age's other errors.
         if str(error) == "Decryption failed":
             raise WrongPassphrase(
                 f"the passphrase does not decrypt {path}: supply the passphrase of this cluster's "
@@ -449,21 +495,25 @@ def open_labelled(path: Path, passphrase: Passphrase) -> tuple[PrivateKey, str]:
 
 
 def _decrypt(data: bytes, passphrase: Passphrase) -> bytes:
+    """Decrypt age data, trying each variant of the passphrase in turn."""
     *others, last = passphrase.readings
-    for reading in others:
+    for variant in others:
         with suppress(pyrage.DecryptError):
-            return _decrypt_with(data, reading)
+            return _decrypt_with(data, variant)
     return _decrypt_with(data, last)
 
 
 def _decrypt_with(data: bytes, words: str) -> bytes:
-    """age first measures how fast this machine is, and refuses what would take long. One that is
-    busy for a moment is measured as slow."""
-    for left in reversed(range(_ATTEMPTS)):
+    """Decrypt age data with a passphrase, retrying while age rejects the scrypt work factor.
+
+    age benchmarks the machine and refuses work that would take too long. A briefly busy machine
+    measures as slow.
+    """
+    for attempts_left in reversed(range(_ATTEMPTS)):
         try:
             return bytes(pyrage.passphrase.decrypt(data, words))
         except pyrage.DecryptError as error:
-            if _TOO_SLOW not in str(error) or not left:
+            if _TOO_SLOW not in str(error) or not attempts_left:
                 raise
         time.sleep(1)
     raise AssertionError("no attempt was made to decrypt the CA key: this is a bug in strongbox")

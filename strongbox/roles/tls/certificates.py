@@ -1,4 +1,4 @@
-"""Which key stores a host has, and what their certificates say."""
+"""Types that declare a host's keystores and the certificates in them."""
 
 from __future__ import annotations
 
@@ -14,13 +14,13 @@ from strongbox.roles.tls.stores import StorePaths, StoreType
 
 @dataclass(frozen=True)
 class Store:
-    """A key store of a host, and its truststore.
+    """The declaration of one keystore on a host, and of its truststore.
 
-    :param listeners: that show its certificate.
-    :param shown_as: authority to whose peers the host can show it, empty for none.
-    :param issuers: file with authorities outside that are trusted in place of its own.
-    :param pem: it is of a process that is not Java.
-    :param pkcs12: it is read by what knows no PEM.
+    :param listeners: the listeners that present its certificate.
+    :param shown_as: the CA to whose peers the host can present the certificate; empty for none.
+    :param issuers: file with external CAs that are trusted instead of the store's own CA.
+    :param pem: the store belongs to a process that is not Java, and is always PEM.
+    :param pkcs12: the store's reader does not support PEM, so it is always PKCS#12.
     :param kafka_client: it connects to a client listener, as an application does: its certificate
         is always from the cluster's own CA, and it also trusts the external roots.
     """
@@ -36,10 +36,11 @@ class Store:
 
 @dataclass(frozen=True)
 class HostCertificates:
-    """The stores a host has, by their paths without the endings, which say of what type they are.
+    """The declared keystores and truststores of one host, with its TLS settings.
 
-    ``name`` is the host's in the inventory, ``hostname`` that in its certificates. ``java`` is the
-    path of the Java launcher, beside which keytool lies.
+    ``stores`` is keyed by base path: the path without the suffix, which depends on the store type.
+    ``name`` is the host's name in the inventory, ``hostname`` the name in its certificates.
+    ``java`` is the path of the Java launcher; keytool is in the same directory.
     """
 
     name: str
@@ -65,10 +66,10 @@ class HostCertificates:
 
     @property
     def pem(self) -> list[str]:
-        """Those of processes that are not Java."""
+        """The base paths of the stores that belong to non-Java processes."""
         return [base for base, store in self.stores.items() if store.pem]
 
     @property
     def listeners(self) -> list[tuple[str, Listener]]:
-        """Each with the store whose certificate it shows."""
+        """Pairs of a store's base path and a listener that presents the store's certificate."""
         return [(base, item) for base, store in self.stores.items() for item in store.listeners]

@@ -1,4 +1,4 @@
-"""Gives every store of a host the key, certificate and trusted authorities it must have."""
+"""Deploy steps that validate and write a host's keystores and truststores, and remove old ones."""
 
 from __future__ import annotations
 
@@ -29,19 +29,19 @@ question = stores_question  # its former name
 
 
 def distribute_stores(certificates: HostCertificates) -> None:
-    """Writes what is missing, wrong or due.
+    """Write the host's keystores and truststores that are missing, incorrect or due for renewal.
 
-    An authority's key is opened before anything is changed on any host, and only when a certificate
-    must be issued or the host gains a CA that nothing else proves: a run that changes nothing, and
-    a dry run, need no passphrase.
+    CA keys are opened before anything is changed on any host, and only if a certificate must be
+    issued or the host gains a CA that nothing else authenticates. So a dry run, and a run that
+    changes nothing, need no passphrase.
     """
     before = reading(certificates)
     refuse_strangers(certificates, before.seen.stores)
     refuse_answers(certificates, before.decisions)
     issuers = {
-        item.wanted.spec.authority
-        for item in before.decisions.values()
-        if item.issue and not item.wanted.external
+        decision.wanted.spec.authority
+        for decision in before.decisions.values()
+        if decision.issue and not decision.wanted.external
     }
     open_keys(certificates, issuers)
     sign_ca_directory(certificates)
@@ -54,16 +54,16 @@ def distribute_stores(certificates: HostCertificates) -> None:
 
 @formerly("name", "certificates", "seen")
 def refuse_strangers(certificates: HostCertificates, seen: Mapping[str, StoreObservation]) -> None:
-    """
-    :raises CertificateError: when the cluster has other authorities than this machine: its folder
-        is another cluster's, or a copy from before one was replaced. Also when the folder fails
-        authentication.
+    """Check that the CA directory on the operator's machine matches the CAs that the host uses.
+
+    :raises CertificateError: if the directory belongs to another cluster, is a copy from before a
+        CA rotation, or fails authentication.
     """
     authorities = authority.load(certificates.settings.authority_dir, certificates.cluster)
-    for base, stranger in strangers(certificates, seen, authorities, now()).items():
-        if stranger:
+    for base, mismatch in strangers(certificates, seen, authorities, now()).items():
+        if mismatch:
             raise CertificateError(
-                f"{certificates.name}: {base} {stranger}: put the newest copy of this cluster's "
+                f"{certificates.name}: {base} {mismatch}: put the newest copy of this cluster's "
                 f"CA directory into {authorities.folder}. If it is lost, or this host is moving "
                 "here from another cluster, see `strongbox help rotation`. Nothing was changed on "
                 "any host"
@@ -74,26 +74,31 @@ def refuse_strangers(certificates: HostCertificates, seen: Mapping[str, StoreObs
 def _authenticate(
     certificates: HostCertificates, seen: anchors.Seen, authorities: Authorities
 ) -> list[Manifest]:
-    """Return the proven manifests of the host's CAs. A dry run warns if it cannot prove one."""
+    """Authenticate the manifests of the host's CAs, and return them.
+
+    A dry run opens no CA key, and only warns about a CA that the host's trust anchors do not cover.
+    """
     try:
         manifests = anchors.manifests(certificates, seen, authorities, now())
-        for own, trusted in () if options().dry else manifests:
-            own.prove(keyring(certificates.settings), trusted)
+        for ca_manifest, trusted in () if options().dry else manifests:
+            ca_manifest.prove(keyring(certificates.settings), trusted)
     except OperatorError as error:
-        said = f"{certificates.name}: {error}. Nothing was changed on any host"
-        raise CertificateError(said) from None
-    unproven = [item for own, trusted in manifests for item in own.unproven(trusted)]
-    for item in unproven if options().dry and any(store.trusted for store in seen.values()) else ():
+        message = f"{certificates.name}: {error}. Nothing was changed on any host"
+        raise CertificateError(message) from None
+    unproven = [ca for ca_manifest, trusted in manifests for ca in ca_manifest.unproven(trusted)]
+    for ca in unproven if options().dry and any(store.trusted for store in seen.values()) else ():
         logger.warning(
-            f"{certificates.name}: no CA that it trusts has signed {item.path}: without --dry, the "
+            f"{certificates.name}: no CA that it trusts has signed {ca.path}: without --dry, the "
             "run is refused unless "
-            + ("a key service has its key" if item.reference else "the passphrase decrypts its key")
+            + ("a key service has its key" if ca.reference else "the passphrase decrypts its key")
         )
-    return [own for own, _ in manifests]
+    return [ca_manifest for ca_manifest, _ in manifests]
 
 
 def proven_manifest(certificates: HostCertificates, name: AuthorityName) -> Manifest:
-    """Return the manifest of one of the host's CAs, with the host's stores as the trust anchor."""
+    """Return the manifest of one of the host's CAs, authenticated with the host's stores as the
+    trust anchor.
+    """
     authorities = authority.load(certificates.settings.authority_dir, certificates.cluster)
     manifests = _authenticate(certificates, found(certificates).stores, authorities)
     return next(item for item in manifests if item.name is name)
@@ -107,7 +112,7 @@ def open_signing_keys(certificates: HostCertificates, manifest: Manifest) -> Non
 
 @formerly(name="certificates")
 def refuse_answers(certificates: HostCertificates | str, due: Mapping[str, Decision]) -> None:
-    """:raises CertificateError: when what an authority outside has signed cannot be used."""
+    """Raise CertificateError if a certificate returned by an external CA cannot be used."""
     name = certificates if isinstance(certificates, str) else certificates.name
     for base, decision in due.items():
         if decision.refused:
@@ -124,7 +129,12 @@ def open_keys(
     cluster: str = "",
     lost: Collection[str] = (),
 ) -> None:
-    """Opens the keys of those authorities before anything is changed; a dry run needs none."""
+    """Open the private keys of the named CAs, so that a failure comes before any host is changed.
+
+    Does nothing in a dry run.
+
+    :param lost: IDs of CA generations to skip, because their keys are lost.
+    """
     if options().dry:
         return
     if isinstance(certificates, TlsSettings):
@@ -134,18 +144,18 @@ def open_keys(
     try:
         authorities = authority.load(settings.authority_dir, cluster)
         for name in names:
-            for item in (authorities.current(name, now()), authorities.successor(name)):
-                if item and item.id not in lost:
-                    keyring(settings).key(item)
+            for ca in (authorities.current(name, now()), authorities.successor(name)):
+                if ca and ca.id not in lost:
+                    keyring(settings).key(ca)
     except OperatorError as error:
         raise CertificateError(f"{error}; nothing was changed on any host") from None
 
 
 def remove_old_stores(certificates: HostCertificates) -> None:
-    """Removes stores that are no longer wanted, or not of that kind; called when nothing uses them
-    any more.
+    """Remove undeclared stores and files of the other store type, then fail if a CSR went unsigned.
 
-    A process that still runs with the old ones reads them again whenever it reconnects.
+    Call this only when no process uses the old files: a running one reads them again whenever it
+    reconnects.
     """
     before = reading(certificates)
     other_stores_absent(name="TLS: remove old stores", certificates=certificates, before=before)
@@ -154,9 +164,11 @@ def remove_old_stores(certificates: HostCertificates) -> None:
 
 @operation()
 def other_stores_absent(certificates: HostCertificates, before: Reading) -> Commands:
-    """
-    Removes stores that nothing uses, and the files of others that are not of the wanted kind.
-    """
+    """Remove the host's unused stores, and files that are not of their store's declared type."""
     decisions = before.decisions.items()
-    old = {base: certificates.type_of(base) for base, it in decisions if it.remove_left_over}
+    old = {
+        base: certificates.type_of(base)
+        for base, decision in decisions
+        if decision.remove_left_over
+    }
     yield from only_wanted(old, before.seen.unused)

@@ -1,12 +1,14 @@
-"""Authorities outside: for what brokers show to applications, and for applications themselves.
+"""Exchanges CSRs and certificates with an external CA through files, and verifies its chains.
 
-``<authorities' folder>/external/`` is where the two sides meet. ``trusted.pem`` holds the roots by
-which applications know the brokers. ``<host>.csr`` is what a host asks for, and ``<host>.crt`` the
-answer: its certificate and the ones between it and a root, in any order. All of it is public.
+An external CA can sign the certificates that brokers present to applications. The files are in
+``<CA directory>/external/``, and all are public. ``trusted.pem`` holds the roots with which
+applications verify the brokers. ``<host>.csr`` is a host's request, and ``<host>.crt`` the
+response: the host's certificate and any intermediates, in any order.
 
-The private key is made on the host and stays there. No listener trusts that authority, so whoever
-else it signs for gets in nowhere; Connect workers trust it for brokers, as applications do.
-`issuers` are others, whom a listener trusts when it is declared so.
+The private key is generated on the host and stays there. No listener trusts this CA, so its other
+certificates grant no access. Connect workers trust it to verify brokers, as applications do.
+`issuers` reads a separate set of external CAs: those that a listener is declared to trust for
+client certificates.
 """
 
 from __future__ import annotations
@@ -75,16 +77,20 @@ Chain = tuple[x509.Certificate, ...]
 
 
 class ExternalError(OperatorError):
-    """Something from an authority outside that cannot be used; one line with the reason."""
+    """A certificate or file of an external CA cannot be used. The message is one line with the
+    reason.
+    """
 
 
 @dataclass(frozen=True)
 class External:
-    """What one host and the authority outside have to tell each other.
+    """One host's CSR for the external CA, the CA's response, and the roots that verify the
+    response.
 
-    ``identities`` are the applications on record, ``request`` and ``answer`` the contents of the
-    two files, empty when they are not there. ``suffix`` tells those of a further listener.
-    ``at_once``: a signer answers in the same run.
+    ``identities`` are the applications in the list of issued certificates. ``request`` and
+    ``answer`` are the contents of the ``.csr`` and ``.crt`` files, empty if they do not exist.
+    ``suffix`` distinguishes the files of an additional listener. ``at_once`` is whether an external
+    signer responds within the same run.
     """
 
     folder: Path
@@ -105,58 +111,72 @@ class External:
         return self.folder / f"{self.hostname}{self.suffix}.crt"
 
     def of(self, store: str) -> External:
-        """With the files of that store; CLIENT's have the host's name alone."""
-        found = replace(self, suffix="" if store == "client" else f"_{store}")
+        """Return a copy with the named store's CSR and response, read from their files.
+
+        The files of the ``client`` store are named after the host alone, without a suffix.
+        """
+        exchange = replace(self, suffix="" if store == "client" else f"_{store}")
         return replace(
-            found, request=_content(found.request_path), answer=_content(found.answer_path)
+            exchange, request=_content(exchange.request_path), answer=_content(exchange.answer_path)
         )
 
     def verified(self, chain: Chain, now: datetime.datetime) -> Chain:
-        """The way from the first of these certificates to a root, both included.
+        """Verify the chain's first certificate for this host, and return the path from it to a
+        root, inclusive.
 
-        :raises ExternalError: when an application would refuse it, or it is a CA's certificate.
+        :raises ExternalError: if an application would reject the certificate, or it is a CA
+            certificate.
         """
         leaf, *others = chain
-        if powers := ca_powers(leaf):
-            raise ExternalError(f"it is a CA certificate ({powers}); {SERVER_PROFILE}")
+        if capabilities := ca_powers(leaf):
+            raise ExternalError(f"it is a CA certificate ({capabilities}); {SERVER_PROFILE}")
         policy = PolicyBuilder().store(Store(list(self.roots))).time(now)
-        # What public authorities promise each other is nothing that applications ask for.
+        # Applications do not enforce the CA/Browser Forum's profile, which is the verifier's
+        # default.
         policy = policy.extension_policies(ca_policy=_OF_AUTHORITIES, ee_policy=_OF_HOSTS)
         verifier = policy.build_server_verifier(general_name(self.hostname))
         try:
-            found = tuple(verifier.verify(leaf, others))
+            cert_path = tuple(verifier.verify(leaf, others))
         except VerificationError as error:
-            found, reason = self._way(chain), _reason(error)
-            if found[-1] not in self.roots:  # the verifier does not tell what it lacks
+            cert_path, reason = self._way(chain), _reason(error)
+            if cert_path[-1] not in self.roots:  # the verifier does not name the missing issuer
                 reason = (
-                    f"the certificate of {found[-1].issuer.rfc4514_string()} is neither in the "
+                    f"the certificate of {cert_path[-1].issuer.rfc4514_string()} is neither in the "
                     f"signed chain nor in {ROOTS}"
                 )
             elif "AlgorithmIdentifier" in reason:  # the verifier's debug output
-                reason = algorithms.unsupported(found)
+                reason = algorithms.unsupported(cert_path)
             elif "unsupported" in reason and self._openssl_accepts(chain, now):
                 reason = ""
             if reason:
                 raise ExternalError(reason) from None
-        for issuer in found[1:]:
+        for issuer in cert_path[1:]:
             if issuer.not_valid_after_utc < leaf.not_valid_after_utc:
                 raise ExternalError(
                     f"{issuer.subject.rfc4514_string()}, a CA in its chain, expires before it, on "
                     f"{issuer.not_valid_after_utc:%Y-%m-%d}; have it signed for a shorter time, "
                     "or renew that CA"
                 )
-        return found
+        return cert_path
 
     def _way(self, chain: Chain) -> Chain:
-        """From issuer to issuer as far as they are known, ending with a root where there is one."""
-        known = {item.subject: item for item in (*chain[1:], *self.roots)}
-        found = [chain[0]]
-        while found[-1] not in self.roots and (issuer := known.pop(found[-1].issuer, None)):
-            found.append(issuer)
-        return tuple(found)
+        """Follow issuer names from the leaf as far as the certificates allow, stopping at
+        a root.
+        """
+        by_subject = {item.subject: item for item in (*chain[1:], *self.roots)}
+        cert_path = [chain[0]]
+        while cert_path[-1] not in self.roots and (
+            issuer := by_subject.pop(cert_path[-1].issuer, None)
+        ):
+            cert_path.append(issuer)
+        return tuple(cert_path)
 
     def _openssl_accepts(self, chain: Chain, now: datetime.datetime) -> bool:
-        """The judge of most applications, for the constraints that the verifier does not know."""
+        """Return whether ``openssl verify`` accepts the chain for this host.
+
+        Decides on constraints that cryptography's verifier does not support, as most applications
+        use OpenSSL.
+        """
         with TemporaryDirectory() as folder:
             leaf, others, trusted = (Path(folder, name) for name in ("leaf", "others", "trusted"))
             for path, content in ((leaf, chain[:1]), (others, chain), (trusted, self.roots)):
@@ -174,8 +194,11 @@ class External:
                 return False
 
     def needed(self, spec: LeafSpec) -> list[x509.GeneralName]:
-        """The names that it must have. Public authorities sign no private addresses, and
-        applications are sent to names."""
+        """Return the SANs that an externally signed certificate must have.
+
+        Private IP addresses are optional, unless declared as a host name: public CAs do not sign
+        them, and applications connect by name.
+        """
         return [
             name
             for name in spec.general_names
@@ -184,29 +207,40 @@ class External:
         ]
 
     def asked_for(self, spec: LeafSpec) -> LeafSpec:
-        """What the host asks for. Many signers refuse a whole request for a private address."""
+        """Return the spec for the host's CSR, without optional addresses if an external signer is
+        used.
+
+        Many signers reject a whole request that has a private IP address.
+        """
         if not self.at_once:
             return spec
-        kept = self.needed(spec)
-        addresses = tuple(item for item in spec.addresses if general_name(item) in kept)
+        required = self.needed(spec)
+        addresses = tuple(item for item in spec.addresses if general_name(item) in required)
         return replace(spec, addresses=addresses)
 
     def answered(self, public_key: str) -> Chain:
-        """The certificates of the answer, the one of that key first; none when it has no such.
+        """Return the certificates in the CA's response, the one for *public_key* first; empty if
+        none is for that key.
 
-        :param public_key: see `keys.spki_sha256`.
+        :param public_key: the key's `keys.spki_sha256` digest.
         """
         if not self.answer:
             return ()
         try:
-            found = stores.read_delivered(self.answer)
+            delivered = stores.read_delivered(self.answer)
         except StoreError as error:
             raise ExternalError(f"it {error}") from None
-        own = [item for item in found if _has_key(item, public_key)]
-        return (*own[:1], *(item for item in found if item not in own)) if own else ()
+        matching = [item for item in delivered if _has_key(item, public_key)]
+        return (
+            (*matching[:1], *(item for item in delivered if item not in matching))
+            if matching
+            else ()
+        )
 
     def requests(self, public_key: str, spec: LeafSpec) -> bool:
-        """Whether the request on file is for that key, and for all that *spec* says."""
+        """Return whether the saved CSR is for *public_key*, and has the subject and SANs
+        of *spec*.
+        """
         try:
             request = x509.load_pem_x509_csr(decode(self.request, "replace").encode())
             names = request.extensions.get_extension_for_class(x509.SubjectAlternativeName).value
@@ -220,21 +254,23 @@ class External:
 
 
 def ca_powers(leaf: x509.Certificate) -> str:
-    """Return what would let a broker's key sign for the external CA; empty if nothing does."""
-    found = {"CA:TRUE": _is_authority(leaf)}
+    """List the extensions that would let a broker's key sign for the external CA; empty if it has
+    none.
+    """
+    capabilities = {"CA:TRUE": _is_authority(leaf)}
     with suppress(ValueError, x509.ExtensionNotFound):
         usage = leaf.extensions.get_extension_for_class(x509.KeyUsage).value
-        found |= {"keyCertSign": usage.key_cert_sign, "cRLSign": usage.crl_sign}
+        capabilities |= {"keyCertSign": usage.key_cert_sign, "cRLSign": usage.crl_sign}
     with suppress(ValueError, x509.ExtensionNotFound):
         usages = leaf.extensions.get_extension_for_class(x509.ExtendedKeyUsage).value
-        found["OCSPSigning"] = ExtendedKeyUsageOID.OCSP_SIGNING in usages
-    return ", ".join(name for name, is_there in found.items() if is_there)
+        capabilities["OCSPSigning"] = ExtendedKeyUsageOID.OCSP_SIGNING in usages
+    return ", ".join(name for name, is_set in capabilities.items() if is_set)
 
 
 def _has_key(certificate: x509.Certificate, public_key: str) -> bool:
     try:
         return keys.spki_sha256(certificate) == public_key
-    except (ValueError, UnsupportedAlgorithm):  # a CA's; `External.verified` says what it is
+    except (ValueError, UnsupportedAlgorithm):  # a CA's key; `External.verified` reports it
         return False
 
 
@@ -245,14 +281,15 @@ def _reason(error: VerificationError) -> str:
 
 
 def roots(authorities: Path, now: datetime.datetime) -> Chain:
-    """The roots outside that applications have to trust, without expired ones; none when there is
-    no file.
+    """Return the unexpired external root CAs in ``trusted.pem``, which applications must trust.
 
-    :param authorities: the folder of the cluster's own authorities.
+    Returns an empty tuple if the file does not exist.
+
+    :param authorities: the cluster's CA directory.
     """
     path = authorities / FOLDER / ROOTS
     try:
-        found = stores.read_delivered(path.read_bytes())
+        certificates = stores.read_delivered(path.read_bytes())
     except FileNotFoundError:
         return ()
     except (OSError, StoreError) as error:
@@ -260,35 +297,38 @@ def roots(authorities: Path, now: datetime.datetime) -> Chain:
         raise ExternalError(
             f"{path}: {reason}: put the external CA's root certificates there, in PEM"
         ) from None
-    for item in found:
-        # Its own signature protects nothing, so that an old one with SHA-1 does no harm.
-        if item.subject != item.issuer or not _is_authority(item):
+    for root in certificates:
+        # A root's self-signature protects nothing and is not checked, so an old SHA-1 root is
+        # accepted.
+        if root.subject != root.issuer or not _is_authority(root):
             raise ExternalError(
-                f"{path}: {item.subject.rfc4514_string()} is not a root CA: only roots belong "
+                f"{path}: {root.subject.rfc4514_string()} is not a root CA: only roots belong "
                 "there, as not every client accepts other trust anchors; put intermediate CAs "
                 "into each host's .crt"
             )
-    return tuple(item for item in found if now <= item.not_valid_after_utc)
+    return tuple(root for root in certificates if now <= root.not_valid_after_utc)
 
 
 def issuers(file: str) -> Chain:
-    """Authorities outside whose certificates a listener accepts, expired ones too."""
+    """Read the file of external CAs whose client certificates a listener accepts, including expired
+    CAs.
+    """
     path = Path(file).expanduser()
     try:
-        found = stores.read_delivered(path.read_bytes())
+        certificates = stores.read_delivered(path.read_bytes())
     except (OSError, StoreError) as error:
         reason = getattr(error, "strerror", None) or error
         raise ExternalError(
             f"{path}: {reason}: put the certificates of the CAs that sign your applications' "
             "certificates there"
         ) from None
-    for item in found:
-        if not _is_authority(item):
+    for ca in certificates:
+        if not _is_authority(ca):
             raise ExternalError(
-                f"{path}: {item.subject.rfc4514_string()} is not a CA: list only the CAs that "
+                f"{path}: {ca.subject.rfc4514_string()} is not a CA: list only the CAs that "
                 "sign your applications' certificates"
             )
-    return found
+    return certificates
 
 
 def _is_authority(certificate: x509.Certificate) -> bool:
@@ -305,7 +345,11 @@ def load(
     now: datetime.datetime,
     at_once: bool = False,
 ) -> External:
-    """:param authorities: the folder of the cluster's own authorities."""
+    """Return a host's `External` with the external roots. Raise `ExternalError` if there is no
+    valid root.
+
+    :param authorities: the cluster's CA directory.
+    """
     folder = authorities / FOLDER
     trusted = roots(authorities, now)
     if not trusted:
@@ -329,7 +373,9 @@ def _content(path: Path) -> bytes:
 
 
 def write_answer(external: External, chain: Chain) -> External:
-    """Keeps what was signed until the host has it, and for the record."""
+    """Save the chain that the external CA signed, until it is installed on the host and as a
+    record.
+    """
     content = stores.pem_truststore(chain)
     try:
         files.write(external.answer_path, content, 0o644)
@@ -342,6 +388,8 @@ def write_answer(external: External, chain: Chain) -> External:
 
 
 def write_request(external: External, request: bytes) -> None:
-    """Asks for a signature; an answer to an earlier request goes, so that none is taken for it."""
+    """Save a CSR for the external CA, and delete any earlier response, so that it is not taken for
+    this CSR's.
+    """
     external.answer_path.unlink(missing_ok=True)
     files.write(external.request_path, request, 0o644)

@@ -1,6 +1,7 @@
-"""The key and trust stores a host has, and what its ports show of them, which may differ.
+"""Probes a host's keystores and truststores, its clock, and the certificates that its ports
+present.
 
-No private key leaves the host.
+The ports may present something other than the files on disk. No private key leaves the host.
 """
 
 from __future__ import annotations
@@ -33,14 +34,14 @@ from strongbox.roles.tls.host.stores import AskedStore, StoresThere, StoreThere,
 from strongbox.roles.tls.leaf import LeafSpec
 from strongbox.roles.tls.stores import StoreError, StorePaths, StoreType
 
-_ANSWER_S, _AGAIN_S = 5, 0.3  # for a port
+_ANSWER_S, _AGAIN_S = 5, 0.3  # a port's handshake timeout, and the pause between polls
 
 
 @dataclass(frozen=True)
 class HostStores:
-    """What each store holds, by its base path, and owner and mode of each file that is there.
+    """The contents of a host's stores by base path, and the owner and mode of each existing file.
 
-    ``unused`` are stores beside them that nobody asked for, by their base paths.
+    ``unused`` has the base paths of undeclared stores in the same directories.
     """
 
     stores: Mapping[str, StoreObservation]
@@ -49,25 +50,25 @@ class HostStores:
 
 
 def read_stores(there: StoresThere) -> HostStores:
-    """What a host has told, with its certificates read."""
-    found = {
+    """Parse the PEM text in a host's report on its stores into certificates and key digests."""
+    observed = {
         base: StoreObservation(
-            keystore=item.keystore,
-            chain=certificates(item.chain.encode()),
-            key_spki_sha256=_spki_sha256(item.key),
-            truststore=item.truststore,
-            trusted=certificates(item.trusted.encode()),
-            left_over=item.left_over,
-            new_spki_sha256=_spki_sha256(item.new_key),
-            ca_signed=item.ca_signed,
+            keystore=report.keystore,
+            chain=certificates(report.chain.encode()),
+            key_spki_sha256=_spki_sha256(report.key),
+            truststore=report.truststore,
+            trusted=certificates(report.trusted.encode()),
+            left_over=report.left_over,
+            new_spki_sha256=_spki_sha256(report.new_key),
+            ca_signed=report.ca_signed,
         )
-        for base, item in there.stores.items()
+        for base, report in there.stores.items()
     }
-    return HostStores(found, there.files, [base for base in there.all if base not in found])
+    return HostStores(observed, there.files, [base for base in there.all if base not in observed])
 
 
 def certificates(pem: bytes) -> Chain:
-    """None where what was said is empty or damaged."""
+    """Parse PEM certificates. Return an empty tuple if there are none or one is damaged."""
     try:
         return files.read_pem(pem)
     except StoreError:
@@ -75,14 +76,19 @@ def certificates(pem: bytes) -> Chain:
 
 
 def _spki_sha256(pem: str) -> str:
-    """Of a public key as openssl prints it; empty when openssl could not read it."""
+    """Return the SHA-256 digest of a PEM public key from openssl; empty if openssl
+    printed no key.
+    """
     body = re.sub("-----(BEGIN|END) PUBLIC KEY-----", "", pem).strip()
     return hashlib.sha256(base64.b64decode(body)).hexdigest() if body else ""
 
 
 class ClockAhead(Fact[float]):
-    """By how many seconds a host's clock is certainly ahead of this machine's, negative when it is
-    behind: not by those that the question or the answer may have taken."""
+    """Fact: the seconds by which a host's clock is ahead of the operator's machine, negative if
+    behind.
+
+    Any difference that the query's round trip could explain is not counted.
+    """
 
     @override
     def command(self) -> StringCommand:
@@ -98,40 +104,46 @@ CLOCK: Question[float] = Question(ClockAhead, {})
 
 
 def stores_question(certificates: HostCertificates) -> Question[StoresThere]:
-    """Certificates, trusted authorities and the public half of each key."""
-    asked = {base: asdict(_asked(certificates, base)) for base in certificates.stores}
-    return question(stores, asked, blank=StoresThere(dict.fromkeys(asked, StoreThere()), {}, []))
+    """Build the probe for the certificates, trusted CAs and public keys in a host's stores."""
+    queries = {base: asdict(_asked(certificates, base)) for base in certificates.stores}
+    return question(
+        stores, queries, blank=StoresThere(dict.fromkeys(queries, StoreThere()), {}, [])
+    )
 
 
 def _asked(certificates: HostCertificates, base: str) -> AskedStore:
-    own = certificates.paths(base)
-    (other,) = (files.paths(base, it) for it in StoreType if it is not certificates.type_of(base))
+    paths = certificates.paths(base)
+    (other,) = (
+        files.paths(base, store_type)
+        for store_type in StoreType
+        if store_type is not certificates.type_of(base)
+    )
     return AskedStore(
-        own.keystore, own.truststore, own.password, files.new_key(base), [*other.all()]
+        paths.keystore, paths.truststore, paths.password, files.new_key(base), [*other.all()]
     )
 
 
 @formerly("name", "certificates")
 def look(certificates: HostCertificates) -> HostStores:
-    """The host's stores as they are now."""
+    """Read the host's keystores and truststores now, bypassing the cache."""
     name = certificates.name
     return read_stores(known(read(stores_question(certificates), name), f"the keystores on {name}"))
 
 
 class SigningRequest(Fact[bytes]):
-    """A PKCS#10 request in PEM, signed by the host with the key that is to be certified."""
+    """Fact: a PKCS#10 CSR in PEM, which the host creates and signs with a store's new key."""
 
     @override
     def command(self, base: str, spec: LeafSpec) -> StringCommand:
         names = map(text_of, spec.general_names)
-        words = [
+        argv = [
             "openssl", "req", "-new", "-sha256", "-key", files.new_key(base),
             "-subj", f"/O={spec.organization}/OU={spec.unit}/CN={spec.common_name}",
             "-addext", f"subjectAltName={','.join(names)}",
             "-addext", "keyUsage=critical,digitalSignature",
             "-addext", "extendedKeyUsage=serverAuth",
         ]  # fmt: skip
-        return StringCommand(*shell_words(words), "| base64 -w0; echo; echo", END)
+        return StringCommand(*shell_words(argv), "| base64 -w0; echo; echo", END)
 
     def read(self, lines: list[str]) -> bytes | None:
         return base64.b64decode("".join(lines)) or None
@@ -139,15 +151,18 @@ class SigningRequest(Fact[bytes]):
 
 @dataclass(frozen=True)
 class Served:
-    """``leaf`` is None when the port did not complete a handshake; ``accepts`` are the names of
-    the authorities whose certificates it asks for (RFC 2253), none when it asks for none."""
+    """The result of a TLS handshake with one port.
+
+    ``leaf`` is the presented certificate, None if the handshake did not complete. ``accepts`` has
+    the RFC 2253 names of the CAs that the port accepts for client certificates, and is empty if it
+    requests none.
+    """
 
     leaf: x509.Certificate | None
     accepts: frozenset[str] = frozenset()
 
 
-# In TLS 1.3 a server names the authorities that it accepts, from the truststore that it has
-# loaded.
+# In TLS 1.3 a server lists the CAs that it accepts, from the truststore that it has loaded.
 _ASK = r"""
 ask() { # port, then what identifies the asker
 p=$1; shift
@@ -161,32 +176,39 @@ printf '%s\n' "$said" | sed -n 's/^[0-9]*[.][0-9.]*=/accepts '"$p"' &/p'
 
 
 def _words(name: str) -> tuple[str, ...]:
-    """The values in an authority's name. Each program has words of its own for what they are, and
-    its own ways to escape and to order them."""
+    """Reduce a CA's distinguished name to the sorted words of its values, for comparison.
+
+    Programs differ in how they name, escape and order the attributes.
+    """
     return tuple(sorted(re.findall(r"\w+", re.sub(r"(^|(?<!\\)[,+])[\w.]+=", " ", name))))
 
 
 class ServedState(Fact[dict[int, Served]]):
-    """What each port shows, asked on the host itself."""
+    """Fact: the certificate that each port presents and the CAs that it accepts, from ``openssl
+    s_client``.
+    """
 
     @override
     def command(
         self, hostname: str, ports: Sequence[tuple[int, StorePaths | None]]
     ) -> StringCommand:
-        """+ ports: each with the store that is shown to it, if there is one"""
-        asked = [part for port, own in ports for part in (f"\nask {port}", *_shown(own))]
+        """Build the shell script that makes a TLS handshake with each port.
+
+        + ports: each port with the keystore to present to it, or None
+        """
+        calls = [part for port, keystore in ports for part in (f"\nask {port}", *_shown(keystore))]
         return StringCommand(
-            f"patience={_ANSWER_S}; name={shlex.quote(hostname)}", _ASK, *asked, f"\necho {END}"
+            f"patience={_ANSWER_S}; name={shlex.quote(hostname)}", _ASK, *calls, f"\necho {END}"
         )
 
     def read(self, lines: list[str]) -> dict[int, Served]:
-        shown = {}
+        handshakes = {}
         for line in marked(lines, "leaf"):
             port, _, pem = line.partition(" ")
             chain = certificates(base64.b64decode(pem))
             accepts = marked(lines, f"accepts {port}")
-            shown[int(port)] = Served(next(iter(chain), None), frozenset(accepts))
-        return shown
+            handshakes[int(port)] = Served(next(iter(chain), None), frozenset(accepts))
+        return handshakes
 
 
 def _shown(store: StorePaths | None) -> list[QuoteString]:
@@ -197,16 +219,18 @@ def _shown(store: StorePaths | None) -> list[QuoteString]:
 
 
 def differences(served: Mapping[int, Served], at: Listener, disk: StoreObservation) -> str:
-    """What a port shows that is not on disk; empty when nothing."""
-    seen = served.get(at.port)
-    if seen is None or seen.leaf is None:
+    """Describe how a port's certificate or accepted CAs differ from the store on disk; empty if
+    they match.
+    """
+    handshake = served.get(at.port)
+    if handshake is None or handshake.leaf is None:
         return "" if at.optional else f"port {at.port} does not answer"
     if disk.leaf is None or not disk.trusted:
         return f"port {at.port} presents a certificate whose files cannot be read"
-    if seen.leaf != disk.leaf:
+    if handshake.leaf != disk.leaf:
         return f"port {at.port} presents a different certificate from the one on disk"
     names = {_words(item.subject.rfc4514_string()) for item in disk.trusted}
-    if seen.accepts and {*map(_words, seen.accepts)} != names:
+    if handshake.accepts and {*map(_words, handshake.accepts)} != names:
         return f"port {at.port} trusts different CAs from those on disk"
     return ""
 
@@ -214,38 +238,46 @@ def differences(served: Mapping[int, Served], at: Listener, disk: StoreObservati
 def served_question(
     certificates: HostCertificates, identified: bool = True
 ) -> Question[dict[int, Served]]:
-    """:param identified: asked by the host itself, which has the certificates that ports want."""
-    asked = [
-        (item.port, certificates.paths(base) if item.for_peers and identified else None)
-        for base, item in certificates.listeners
+    """Build the probe that makes a TLS handshake with each of the host's listeners.
+
+    :param identified: whether to present the host's client certificates, which only the host itself
+        can do.
+    """
+    ports = [
+        (listener.port, certificates.paths(base) if listener.for_peers and identified else None)
+        for base, listener in certificates.listeners
     ]
-    return Question(ServedState, {"hostname": certificates.hostname, "ports": asked})
+    return Question(ServedState, {"hostname": certificates.hostname, "ports": ports})
 
 
 @formerly("name", "certificates", "asker")
 def served(certificates: HostCertificates, *, asker: str = "") -> dict[int, Served]:
-    """What the host's ports show now.
+    """Return the result of a new TLS handshake with each of the host's listeners, by port.
 
-    :param asker: another host, which asks without a certificate; for one that is out of reach.
+    :param asker: another host to connect from, without a client certificate, if this one is
+        unreachable over SSH.
     """
-    asked, name = served_question(certificates, identified=not asker), certificates.name
-    shown = inventory.get_host(asker or name).get_fact(asked.fact, **asked.arguments)
-    return known(shown, f"the certificates on the ports of {name}")
+    probe, name = served_question(certificates, identified=not asker), certificates.name
+    handshakes = inventory.get_host(asker or name).get_fact(probe.fact, **probe.arguments)
+    return known(handshakes, f"the certificates on the ports of {name}")
 
 
 @formerly("name", "certificates", "patience_s")
 def differs_from_disk(certificates: HostCertificates, *, patience_s: float = 0) -> str:
-    """Whether a port of the host shows or trusts something else than what is on disk.
+    """Return the first difference between the TLS state of the host's ports and its stores on disk;
+    empty if none.
 
-    :param patience_s: how long it may take to come to agree.
-    :return: the first difference, empty when there is none.
+    :param patience_s: how long to wait for the ports to match.
     """
     disk = look(certificates).stores
     deadline = time.monotonic() + patience_s
     while True:
-        shown = served(certificates)
-        found = (differences(shown, item, disk[base]) for base, item in certificates.listeners)
-        different = next(filter(None, found), "")
-        if not different or time.monotonic() > deadline:
-            return different
+        handshakes = served(certificates)
+        mismatches = (
+            differences(handshakes, listener, disk[base])
+            for base, listener in certificates.listeners
+        )
+        mismatch = next(filter(None, mismatches), "")
+        if not mismatch or time.monotonic() > deadline:
+            return mismatch
         gevent.sleep(_AGAIN_S)

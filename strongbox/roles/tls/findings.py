@@ -1,6 +1,6 @@
-"""What a store holds, what it must hold, and how the two differ.
+"""Compares the observed contents of a keystore and its truststore with the desired ones. Pure.
 
-Pure: the private key comes only as the SHA-256 of its public half.
+A private key appears here only as the SHA-256 digest of its public key.
 """
 
 from __future__ import annotations
@@ -24,7 +24,7 @@ E = TypeVar("E", bound=x509.ExtensionType)
 
 
 class Reason(Enum):
-    """Why a store is written again."""
+    """A reason to rewrite a keystore or truststore."""
 
     MISSING = "there is no keystore"
     UNREADABLE = "the keystore cannot be read"
@@ -48,12 +48,14 @@ class Reason(Enum):
     LEFT_OVER = "files of the other store type remain"
 
 
-# These do not speak against a certificate that was signed for a key just now.
+# Reasons to renew early. They do not disqualify a certificate that an external CA has just signed.
 IN_TIME = {Reason.DUE, Reason.FORCED}
 
 
 @dataclass(frozen=True)
 class Finding:
+    """One difference between the observed and the desired contents of a store."""
+
     reason: Reason
     detail: str = ""
 
@@ -63,15 +65,16 @@ class Finding:
 
 @dataclass(frozen=True)
 class StoreObservation:
-    """What one store on a host holds.
+    """The observed contents of one keystore and its truststore on a host.
 
-    ``keystore`` and ``truststore`` are whether there is one of the wanted kind; ``left_over``
-    whether files of the other kind lie there. ``chain`` are the key store's certificates, empty
-    when it could not be read; ``key_spki_sha256`` is of the private key, empty when that could not
-    be read. ``trusted`` is empty when there is no truststore that could be read.
-    ``new_spki_sha256`` is that of the key for which an authority outside was asked to sign, empty
-    when there is none. ``ca_signed`` is whether the host has recorded that the CA directory is
-    signed.
+    :param keystore: whether a keystore of the declared type exists.
+    :param chain: the keystore's certificates; empty if it cannot be read.
+    :param key_spki_sha256: digest of the private key's public key; empty if the key cannot be read.
+    :param truststore: whether a truststore of the declared type exists.
+    :param trusted: the truststore's certificates; empty if it is missing or cannot be read.
+    :param left_over: whether files of the other store type exist.
+    :param new_spki_sha256: digest of the key generated for a CSR to an external CA; empty if none.
+    :param ca_signed: whether the host has recorded that the CA directory is signed.
     """
 
     keystore: bool = False
@@ -85,24 +88,28 @@ class StoreObservation:
 
     @property
     def asked(self) -> str:
-        """Of the key that waits for its certificate; one that is in the keystore has it."""
+        """The digest of the key that awaits an external CA's certificate; empty if none, or already
+        in the keystore.
+        """
         return "" if self.new_spki_sha256 == self.key_spki_sha256 else self.new_spki_sha256
 
     @property
     def leaf(self) -> x509.Certificate | None:
-        """None when there is no certificate that could be read."""
+        """The keystore's own certificate, or None if there is no readable one."""
         return next(iter(self.chain), None)
 
 
 @dataclass(frozen=True)
 class StoreWanted:
-    """What one store must hold.
+    """The desired contents of one keystore and its truststore.
 
-    ``issuer`` is the authority's current certificate, ``known`` those of all the cluster's
-    authorities and their generations, ``trusted`` what the truststore holds. ``successors`` are
-    newer generations: what they issued already is left as it is, also by an operator whose folder
-    of authorities is behind. Certificates issued before ``renew_before`` are renewed though nothing
-    is wrong with them. ``external``: the certificate comes from outside, and not from ``issuer``.
+    :param issuer: the certificate of the CA's issuing generation.
+    :param known: the certificates of all generations of all the cluster's CAs.
+    :param trusted: the desired contents of the truststore.
+    :param successors: newer generations of the CA. A certificate from one of them is kept, even if
+        the operator's CA directory is behind.
+    :param renew_before: certificates issued before this time are renewed even if they are in order.
+    :param external: set if an external CA issues the certificate, instead of ``issuer``.
     """
 
     spec: LeafSpec
@@ -117,19 +124,20 @@ class StoreWanted:
 
     @property
     def trusts_outside(self) -> bool:
-        """Whether it trusts authorities outside in place of the cluster's own."""
+        """Whether the truststore holds external CAs instead of the cluster's own CA."""
         return self.issuer not in self.trusted
 
 
 def leaf_findings(
     seen: StoreObservation, wanted: StoreWanted, now: datetime.datetime
 ) -> list[Finding]:
+    """Return the differences between a keystore's key and certificate and the desired ones."""
     if not seen.keystore:
         return [Finding(Reason.MISSING)]
     try:
         leaf, *chain = seen.chain
         findings = list(_differences(leaf, chain, wanted, now))
-    # Extensions are parsed when asked for; a certificate that cannot be parsed is no certificate.
+    # Extensions are parsed lazily, so a malformed certificate can fail during the comparison.
     except (ValueError, UnsupportedAlgorithm, x509.DuplicateExtension):
         return [Finding(Reason.UNREADABLE)]
     if seen.key_spki_sha256 != keys.spki_sha256(leaf):
@@ -149,7 +157,8 @@ def _differences(
         return
     spec, issuer = wanted.spec, wanted.issuer
     if not any(signed_by(leaf, item) for item in (issuer, *wanted.successors)):
-        # Only what others have signed comes with certificates that are not known here.
+        # Only an externally signed certificate comes with a chain of CAs that are not in the CA
+        # directory.
         if any(signed_by(leaf, item) for item in (*wanted.known, *chain)):
             yield Finding(Reason.WRONG_ISSUER, _change(leaf.issuer, issuer.subject))
         else:
@@ -178,20 +187,26 @@ def _differences_outside(
     external: External,
     now: datetime.datetime,
 ) -> Iterator[Finding]:
-    """An authority outside writes subjects and more names as it likes: nobody here goes by them."""
-    found = list(_time_findings(leaf, wanted, now))
+    """Yield the problems of a certificate that an external CA is to issue.
+
+    The subject and any additional SANs are ignored: external CAs set them freely, and nothing
+    relies on them.
+    """
+    problems = list(_time_findings(leaf, wanted, now))
     if any(signed_by(leaf, item) for item in wanted.known):
-        found.append(Finding(Reason.WRONG_ISSUER, f"{leaf.issuer.rfc4514_string()} -> external CA"))
+        problems.append(
+            Finding(Reason.WRONG_ISSUER, f"{leaf.issuer.rfc4514_string()} -> external CA")
+        )
     if missing := {text_of(item) for item in external.needed(wanted.spec)} - _names(leaf):
-        found.append(Finding(Reason.NAMES_CHANGED, _set_change(set(), missing)))
+        problems.append(Finding(Reason.NAMES_CHANGED, _set_change(set(), missing)))
     if missing_usages := set(wanted.spec.usages) - _usages(leaf):
-        found.append(Finding(Reason.USAGE_CHANGED, f"+{_usage_text(missing_usages)}"))
+        problems.append(Finding(Reason.USAGE_CHANGED, f"+{_usage_text(missing_usages)}"))
     elif not _signs(leaf):
-        found.append(Finding(Reason.USAGE_CHANGED, "+digitalSignature"))
-    if powers := ca_powers(leaf):
-        found.append(Finding(Reason.IS_CA, f"{powers}; {SERVER_PROFILE}"))
-    yield from found
-    if {item.reason for item in found} <= IN_TIME:
+        problems.append(Finding(Reason.USAGE_CHANGED, "+digitalSignature"))
+    if capabilities := ca_powers(leaf):
+        problems.append(Finding(Reason.IS_CA, f"{capabilities}; {SERVER_PROFILE}"))
+    yield from problems
+    if {item.reason for item in problems} <= IN_TIME:
         try:
             external.verified((leaf, *chain), now)
         except ExternalError as error:
@@ -208,7 +223,7 @@ def _time_findings(
         yield Finding(Reason.EXPIRED, minute(end))
         return
     due = now > renewed_from(leaf, wanted.renew_fraction)
-    # Near the end of its authority a new certificate would end no later than this one.
+    # Shortly before the CA expires, a new certificate would expire no later than this one.
     if due and (wanted.external or expiry(wanted.issuer, wanted.lifetime, now) > end):
         yield Finding(Reason.DUE, f"{(end - now).days} days left, until {minute(end)}")
     elif wanted.renew_before:
@@ -232,11 +247,14 @@ def trust_findings(seen: StoreObservation, wanted: StoreWanted) -> Iterator[Find
 
 
 def issued_at(leaf: x509.Certificate) -> datetime.datetime:
+    """Return when a host certificate was issued: its notBefore plus the backdating for
+    clock skew.
+    """
     return leaf.not_valid_before_utc + CLOCK_SKEW
 
 
 def renewed_from(certificate: x509.Certificate, fraction: float) -> datetime.datetime:
-    """When less than that part of its lifetime is left."""
+    """Return the time from which less than *fraction* of the certificate's lifetime remains."""
     end = certificate.not_valid_after_utc
     return end - (end - certificate.not_valid_before_utc) * fraction
 
@@ -257,15 +275,20 @@ def _extension(certificate: x509.Certificate, kind: type[E]) -> E | None:
 
 
 def _is_plain_leaf(leaf: x509.Certificate, spec: LeafSpec) -> bool:
+    """Return whether the certificate is CA:FALSE and has exactly the key usage that strongbox
+    issues.
+    """
     basic = _extension(leaf, x509.BasicConstraints)
-    # A key of another type is found as such; compare with the usage that fits the key it has.
+    # A wrong key type is reported separately, so compare with the usage for the actual key type.
     own_type = keys.type_of(leaf.public_key()) or spec.key_type
     plain = basic is not None and not basic.ca
     return plain and _extension(leaf, x509.KeyUsage) == key_usage(own_type)
 
 
 def _signs(leaf: x509.Certificate) -> bool:
-    """Whether the key may sign, as TLS 1.3 needs it; anything goes where nothing is said."""
+    """Return whether the key usage allows signatures, as TLS 1.3 requires. No extension allows
+    everything.
+    """
     usage = _extension(leaf, x509.KeyUsage)
     return usage is None or usage.digital_signature
 
@@ -311,7 +334,9 @@ def minute(moment: datetime.datetime) -> str:
 
 
 def summary(certificate: x509.Certificate) -> list[str]:
-    """Lines for a diff: subject, issuer, serial, names, usages, key, expiry, fingerprint."""
+    """Return a certificate's subject, issuer, SANs, usages, key type, expiry, serial and
+    fingerprint as lines for a diff.
+    """
     return [
         f"subject {certificate.subject.rfc4514_string()}",
         f"issuer {certificate.issuer.rfc4514_string()}",
@@ -325,7 +350,9 @@ def summary(certificate: x509.Certificate) -> list[str]:
 
 
 def wanted_summary(wanted: StoreWanted, now: datetime.datetime) -> list[str]:
-    """The same lines for the certificate that would be issued now; it has no serial yet."""
+    """Return diff lines for the certificate that would be issued now, which has no serial or
+    fingerprint yet.
+    """
     spec = wanted.spec
     return [
         f"subject {spec.subject.rfc4514_string()}",
@@ -340,7 +367,7 @@ def wanted_summary(wanted: StoreWanted, now: datetime.datetime) -> list[str]:
 
 
 def trust_summary(certificates: Sequence[x509.Certificate]) -> list[str]:
-    """One line for each trusted authority, sorted."""
+    """Return one diff line for each trusted CA, sorted."""
     return sorted(
         f"trusts {item.subject.rfc4514_string()} until {minute(item.not_valid_after_utc)} "
         f"sha256 {stores.fingerprint(item)}"

@@ -1,10 +1,12 @@
-"""Which identities applications and operators were given: what a replaced authority waits for.
+"""Records the certificates issued to applications and operators, for which a CA rotation waits.
 
-``<authorities' folder>/issued/<client|operator>-<name>.pem`` holds the newest certificate of one,
-followed by those of the authorities that its bundle trusts. No secret; committed with the rest. The
-name of a listener other than CLIENT comes after an ``@``. Who comes in with a password, or a
-certificate of an authority outside, has none of ours: the authority's own is in its place. Lines
-before them say what the command was told that made the bundle.
+``<CA directory>/issued/<client|operator>-<name>.pem`` holds a client's newest certificate, followed
+by the CA certificates that its bundle trusts. The files hold no secret, and are committed with the
+rest. For a listener other than CLIENT, the file name has ``@`` and the listener's name.
+
+A client that uses a password or an external CA's certificate has no certificate from the cluster,
+so its record has the CA's own certificate in that position. Lines ahead of the certificates give
+the options with which the bundle was created.
 """
 
 from __future__ import annotations
@@ -28,7 +30,7 @@ from strongbox.roles.tls.leaf import AuthorityName
 from strongbox.roles.tls.stores import StoreError
 
 FOLDER = "issued"
-# In place of a listener: what Prometheus shows hosts.
+# The pseudo listener name of the certificate that Prometheus presents to hosts.
 METRICS = "METRICS"
 _FILE = re.compile(rf"(client|operator)-({CLIENT_NAME.pattern})(?:@([A-Z0-9]+))?\.pem")
 _CODEC = re.compile(r"[a-z0-9]*")
@@ -36,17 +38,19 @@ _TOLD = re.compile(r"^(out|location|days|compression): *(.+?) *$", re.MULTILINE)
 
 
 class IdentityError(OperatorError):
-    """A record that cannot be used; one line with the remedy."""
+    """A record of an issued certificate is missing or unusable. The message is one line with the
+    fix.
+    """
 
 
 @dataclass(frozen=True)
 class Told:
-    """What the command that made a bundle was told, for those that renew it.
+    """The options with which a client bundle was created, recorded for its renewal.
 
-    :param out: folder in which the bundle lies; empty when nobody wrote it down.
-    :param location: where it is used, if not there.
-    :param days: that its certificate lasts, if not as declared.
-    :param compression: of the messages that it sends; empty for those of earlier releases.
+    :param out: the folder that holds the bundle; empty if it was not recorded.
+    :param location: the path at which the bundle is used, if that differs.
+    :param days: the certificate's lifetime, if it differs from the declared one.
+    :param compression: the producer's compression codec; empty in records of earlier releases.
     """
 
     out: str = ""
@@ -57,7 +61,7 @@ class Told:
 
 @dataclass(frozen=True)
 class Identity:
-    """What somebody outside the inventory connects with."""
+    """The recorded certificate and trusted CAs of an application, an operator or Prometheus."""
 
     name: str
     operator: bool
@@ -71,18 +75,20 @@ class Identity:
 
     @property
     def has_certificate(self) -> bool:
-        """One of ours."""
+        """Whether the client has a certificate from a cluster CA, rather than a placeholder in its
+        record.
+        """
         return self.certificate.subject != self.certificate.issuer
 
     @property
     def is_application(self) -> bool:
-        """Comes in by its certificate alone."""
+        """Whether the client is an application that authenticates with its certificate alone."""
         units = self.certificate.subject.get_attributes_for_oid(NameOID.ORGANIZATIONAL_UNIT_NAME)
         return [unit.value for unit in units] == ["clients"]
 
     @property
     def is_prometheus(self) -> bool:
-        # Operators have no listener to choose.
+        # Unambiguous, as a real operator's record never names a listener.
         return self.operator and self.listener == METRICS
 
     @property
@@ -91,14 +97,16 @@ class Identity:
 
     @property
     def principal(self) -> str:
-        """Kafka's name for it; it knows none for Prometheus."""
+        """The client's Kafka principal without ``User:``. Prometheus has none, and gets
+        ``NAME@metrics``.
+        """
         if self.is_prometheus:
             return f"{self.name}@metrics"
         return principal(self.name, self.operator)
 
     @property
     def command(self) -> str:
-        """What renews it."""
+        """The strongbox command that renews the client's bundle."""
         if self.is_prometheus:
             return "strongbox metrics -i INVENTORY --renew"
         operator = "--operator " if self.operator else ""
@@ -107,40 +115,43 @@ class Identity:
 
 
 def principal(name: str, operator: bool) -> str:
-    """Kafka's name for an identity, without ``User:``."""
+    """Return the Kafka principal of an application or operator, without ``User:``."""
     return f"{name}@operators" if operator else name
 
 
 def _path(folder: Path, name: str, operator: bool, listener: str = "") -> Path:
-    kind, place = "operator" if operator else "client", f"@{listener}" if listener else ""
-    return folder / FOLDER / f"{kind}-{name}{place}.pem"
+    kind, suffix = "operator" if operator else "client", f"@{listener}" if listener else ""
+    return folder / FOLDER / f"{kind}-{name}{suffix}.pem"
 
 
 def record(folder: Path, identity: Identity) -> None:
-    """Writes down what was issued last under that name."""
+    """Write the record of a client's newest certificate, replacing the previous one."""
     path = _path(folder, identity.name, identity.operator, identity.listener)
     path.parent.mkdir(mode=0o755, exist_ok=True)
-    told = "".join(f"{name}: {value}\n" for name, value in vars(identity.told).items() if value)
+    options = "".join(f"{name}: {value}\n" for name, value in vars(identity.told).items() if value)
     certificates = stores.pem_truststore((identity.certificate, *identity.trusts))
-    files.write(path, told.encode() + certificates, 0o644)
+    files.write(path, options.encode() + certificates, 0o644)
 
 
 def _recorded(folder: Path, name: str, operator: bool, listener: str | None) -> list[Path]:
     own = _path(folder, name, operator, listener or "")
-    # Prometheus' is no operator's of that name.
+    # For an operator, the pattern would match Prometheus's record, which is a different client.
     more = own.parent.glob(f"{own.stem}@*.pem") if listener is None and not operator else ()
     return [path for path in (own, *more) if path.exists()]
 
 
 def on_record(folder: Path, name: str, operator: bool, listener: str | None = "") -> bool:
-    """:param listener: None for any."""
+    """Return whether the list of issued certificates has a record for the client.
+
+    :param listener: None for any listener.
+    """
     return bool(_recorded(folder, name, operator, listener))
 
 
 def forget(folder: Path, name: str, operator: bool, listener: str | None = None) -> None:
-    """Takes an identity that is no longer used out of the records.
+    """Remove a client that is no longer used from the list of issued certificates.
 
-    :param listener: None for every one.
+    :param listener: None for all listeners.
     """
     for path in _recorded(folder, name, operator, listener):
         path.unlink(missing_ok=True)
@@ -161,31 +172,35 @@ def _read(path: Path, name: re.Match[str]) -> Identity:
             f"{path}: {reason}: make this record of an issued certificate readable, restore it "
             "from a backup, or remove it and issue the client's bundle again"
         ) from None
-    told = dict(_TOLD.findall(decode(data, "replace")))
+    opts = dict(_TOLD.findall(decode(data, "replace")))
     # The record is not signed, and its values go into a bundle's configuration files.
-    if not "".join(told.values()).isprintable() or not _CODEC.fullmatch(
-        told.get("compression", "")
+    if not "".join(opts.values()).isprintable() or not _CODEC.fullmatch(
+        opts.get("compression", "")
     ):
         raise IdentityError(
             f"{path} records an invalid 'out', 'location' or 'compression': find out who changed "
             "the file, and restore it from Git"
         )
-    days = int(told["days"]) if told.get("days", "").isdecimal() else None
+    days = int(opts["days"]) if opts.get("days", "").isdecimal() else None
     return Identity(
         name[2], name[1] == "operator", certificate, tuple(trusts), name[3] or "",
-        Told(told.get("out", ""), told.get("location", ""), days, told.get("compression", "")),
+        Told(opts.get("out", ""), opts.get("location", ""), days, opts.get("compression", "")),
     )  # fmt: skip
 
 
 def last(folder: Path, name: str, operator: bool, listener: str = "") -> Identity | None:
-    """What was issued last under that name, if anything was."""
+    """Return the record of the certificate last issued to the client, or None if there is none."""
     path = _path(folder, name, operator, listener)
     match = _FILE.fullmatch(path.name)
     return _read(path, match) if match and path.exists() else None
 
 
 def named(issued: Sequence[Identity], principal: str) -> Identity:
-    """:param principal: as `Identity.principal`."""
+    """Return the client with the given principal, or raise `IdentityError` suggesting a similar
+    name.
+
+    :param principal: in the form of `Identity.principal`.
+    """
     names = {identity.principal: identity for identity in issued}
     if principal not in names:
         close = difflib.get_close_matches(principal, names, n=1, cutoff=0.5)
@@ -195,18 +210,19 @@ def named(issued: Sequence[Identity], principal: str) -> Identity:
 
 
 def given(folder: Path, principal: str, listener: str | None) -> list[Identity]:
-    """All that one has for a listener.
+    """Return a principal's records of issued certificates for a listener. Raise `IdentityError` if
+    it has none.
 
-    :param listener: None for every one.
+    :param listener: None for all listeners.
     """
     issued = load(folder)
     named(issued, principal)
-    own = [identity for identity in issued if identity.principal == principal]
-    found = [identity for identity in own if listener in (None, identity.listener)]
-    if not found:
-        commands = " and ".join(f"`{identity.command}`" for identity in own)
+    records = [identity for identity in issued if identity.principal == principal]
+    matching = [identity for identity in records if listener in (None, identity.listener)]
+    if not matching:
+        commands = " and ".join(f"`{identity.command}`" for identity in records)
         raise IdentityError(
             f"{principal} has no bundle for {listener or 'CLIENT'}: to renew its bundles for "
             f"other listeners, run {commands}"
         )
-    return found
+    return matching

@@ -30,43 +30,48 @@ _ROTATE = "rotate this CA (`strongbox help ca-keys`)"
 
 
 def check_ca_keys(settings: TlsSettings, cluster: str, dry: bool = False) -> Judgement:
+    """Check that each CA key in use is in a key service and cannot be exported, and that no stray
+    keys remain.
+    """
     try:
         generations = list(authority.load(settings.authority_dir, cluster).all())
     except OperatorError as error:
         raise CouldNotLook(str(error)) from None
-    used = [item for item in generations if item.stage is not Stage.RETIRED]
-    wrong = list(_files(settings, generations)) if settings.ca_key_service else []
-    unclear, seen = list[str](), list[str]()
-    for item in used:
-        if not item.reference:
+    used = [ca for ca in generations if ca.stage is not Stage.RETIRED]
+    findings = list(_files(settings, generations)) if settings.ca_key_service else []
+    unknown, passed = list[str](), list[str]()
+    for ca in used:
+        if not ca.reference:
             continue
         try:
-            place, problem = _locate(item, item.reference, settings, dry)
+            location, problem = _locate(ca, ca.reference, settings, dry)
         except OperatorError as error:
-            unclear.append(f"{item.id}: {error}")
+            unknown.append(f"{ca.id}: {error}")
             continue
-        (wrong if problem else seen).append(f"{item.id}: {place} {problem or 'cannot be exported'}")
+        (findings if problem else passed).append(
+            f"{ca.id}: {location} {problem or 'cannot be exported'}"
+        )
     for declared in settings.ca_key_services:
         try:
             is_old = declared != settings.ca_key_service
-            wrong += _other_keys(connect(declared), is_old, cluster, generations)
+            findings += _other_keys(connect(declared), is_old, cluster, generations)
         except OperatorError as error:
-            if not any(str(error) in line for line in unclear):
-                unclear.append(str(error))
+            if not any(str(error) in line for line in unknown):
+                unknown.append(str(error))
     off = [] if settings.ca_key_service else [_OFF]
-    return Judgement(wrong, Observed(len(seen), "; ".join(seen)), unclear, off)
+    return Judgement(findings, Observed(len(passed), "; ".join(passed)), unknown, off)
 
 
 def _files(settings: TlsSettings, generations: Sequence[Authority]) -> Iterator[str]:
-    """Describe what the CA passphrase is still good for."""
-    files = [item for item in generations if not item.reference]
-    for item in files:
-        if item.stage is not Stage.RETIRED:
-            place = f"the file {item.key_path.name}"
-            yield f"{item.id}: {place} can be exported with the passphrase: {_ROTATE}"
-        elif item.key_path.exists():
-            yield f"{item.key_path} is the key of a retired CA: remove it"
-    if settings.ca_old_key_files and all(item.stage is Stage.RETIRED for item in files):
+    """Yield a finding for each CA key file or setting that still depends on the CA passphrase."""
+    files = [ca for ca in generations if not ca.reference]
+    for ca in files:
+        if ca.stage is not Stage.RETIRED:
+            location = f"the file {ca.key_path.name}"
+            yield f"{ca.id}: {location} can be exported with the passphrase: {_ROTATE}"
+        elif ca.key_path.exists():
+            yield f"{ca.key_path} is the key of a retired CA: remove it"
+    if settings.ca_old_key_files and all(ca.stage is Stage.RETIRED for ca in files):
         yield (
             "tls_ca_old_key_files lets the former passphrase prove a new CA, though no CA in use "
             "has a key file: remove this setting"
@@ -76,14 +81,16 @@ def _files(settings: TlsSettings, generations: Sequence[Authority]) -> Iterator[
 def _locate(
     item: Authority, held: KeyReference, settings: TlsSettings, dry: bool
 ) -> tuple[str, str]:
-    """Return where a generation's key is, and what is wrong with it."""
+    """Return the location of a CA generation's key in a key service, and its problem, which is
+    empty if it has none.
+    """
     for service in held.services(settings.ca_key_services):
-        if found := service.find(held.name):
-            place = f"the key {held.name} in {service}"
-            problems = [*found.exposure]
-            if not (found.unusable or _matches(item, service, held.name, found, dry)):
+        if info := service.find(held.name):
+            location = f"the key {held.name} in {service}"
+            problems = [*info.exposure]
+            if not (info.unusable or _matches(item, service, held.name, info, dry)):
                 problems.append("does not match the CA certificate")
-            return place, f"{' and '.join(problems)}: {_ROTATE}" if problems else found.unusable
+            return location, f"{' and '.join(problems)}: {_ROTATE}" if problems else info.unusable
     lost = "is in no declared key service: restore it, or replace it (`strongbox help ca-keys`)"
     return f"the key {held.name}", lost
 
@@ -91,7 +98,7 @@ def _locate(
 def _matches(item: Authority, service: KeyService, name: str, found: KeyInfo, dry: bool) -> bool:
     if found.public_key != item.certificate.public_key():
         return False
-    if service.has_one_role:  # the public key is an object of its own, which the PIN can replace
+    if service.has_one_role:  # the public key is a separate object, replaceable with the PIN
         if dry:
             raise KeyServiceError(
                 f"only a test signature shows that {name} in {service} matches the CA "
@@ -107,7 +114,11 @@ def _matches(item: Authority, service: KeyService, name: str, found: KeyInfo, dr
 def _other_keys(
     service: KeyService, is_old: bool, cluster: str, generations: Sequence[Authority]
 ) -> list[str]:
-    """Describe the keys that no CA in use owns. Each could be passed off as a new CA's."""
+    """Report the cluster's keys in a service that belong to no CA in use, and an old service that
+    is no longer needed.
+
+    Each such key could be passed off as a new CA's.
+    """
     owners = {item.reference.name: item for item in generations if item.reference}
     lines, is_used = [], False
     for name in sorted(service.names(name_prefix(cluster))):

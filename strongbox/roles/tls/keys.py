@@ -1,4 +1,6 @@
-"""Private keys, and the public-key fingerprint that tells whether a key fits a certificate."""
+"""Generates and encodes private keys, and computes the digest that matches a key to a
+certificate.
+"""
 
 from __future__ import annotations
 
@@ -26,14 +28,14 @@ class KeyType(StrEnum):
 
 
 def generate(key_type: KeyType) -> PrivateKey:
-    """A new key; RSA takes about 0.2 s, EC far less than a millisecond."""
+    """Generate a private key. RSA takes about 0.2 s, EC far less than a millisecond."""
     if key_type is KeyType.RSA_3072:
         return rsa.generate_private_key(public_exponent=65537, key_size=3072)
     return ec.generate_private_key(ec.SECP256R1())
 
 
 def type_of(public_key: PublicKeyTypes) -> KeyType | None:
-    """The key type, or None for one that is never issued here."""
+    """Return the type of a public key, or None for a type that strongbox does not issue."""
     if isinstance(public_key, ec.EllipticCurvePublicKey):
         return KeyType.EC_P256 if isinstance(public_key.curve, ec.SECP256R1) else None
     if isinstance(public_key, rsa.RSAPublicKey):
@@ -42,12 +44,12 @@ def type_of(public_key: PublicKeyTypes) -> KeyType | None:
 
 
 def to_pem(key: PrivateKey) -> bytes:
-    """PKCS#8 PEM, not encrypted."""
+    """Encode a private key as unencrypted PKCS#8 PEM."""
     return key.private_bytes(Encoding.PEM, PrivateFormat.PKCS8, NoEncryption())
 
 
 def from_pem(data: bytes) -> PrivateKey:
-    """:raises ValueError: for anything but an EC or RSA key in plain PEM."""
+    """Parse an unencrypted EC or RSA private key in PEM. Raise ValueError for anything else."""
     try:
         key = load_pem_private_key(data, None)
     except TypeError:
@@ -60,7 +62,8 @@ def from_pem(data: bytes) -> PrivateKey:
 
 
 def spki_sha256(owner: x509.Certificate | x509.CertificateSigningRequest | PrivateKey) -> str:
-    """SHA-256 (hex) of the public key as SubjectPublicKeyInfo DER.
+    """Return the SHA-256 digest (hex) of the owner's public key, encoded as SubjectPublicKeyInfo
+    DER.
 
     On a host: ``openssl pkey -in KEY -pubout -outform DER | sha256sum``.
     """

@@ -1,7 +1,7 @@
-"""Certificates of hosts, operators and clients: what each must say, and their issue.
+"""Defines the certificate profiles of hosts, operators and clients, and issues such certificates.
 
-Names are encoded from the organisation inwards, so that RFC 2253 text, which Kafka's principals
-and ZooKeeper's ACL ids are made of, reads ``CN=…,OU=…,O=…``.
+Distinguished names are encoded with the organisation first, so that their RFC 2253 text, which
+Kafka's principals and ZooKeeper's ACL ids use, reads ``CN=…,OU=…,O=…``.
 """
 
 from __future__ import annotations
@@ -22,11 +22,12 @@ from strongbox.roles.tls.keys import KeyType, PrivateKey, generate
 
 # X.520 allows no longer common name; Java and OpenSSL refuse to encode one.
 COMMON_NAME_LIMIT = 64
-# A host's clock may be behind the operator's machine's.
+# A host's clock may be behind that of the operator's machine.
 CLOCK_SKEW = datetime.timedelta(minutes=5)
-# Nor are the clocks of machines known on which applications run: public authorities do the same.
+# Client certificates are backdated further, as public CAs do: the clocks of applications are
+# unknown.
 BACKDATED = datetime.timedelta(hours=1)
-# Below this an authority cannot issue: what it signs would end before it has been rolled out.
+# A CA with less time left cannot issue: its certificates would expire before they are rolled out.
 LEAST_LIFETIME = datetime.timedelta(days=1)
 
 SERVER_AUTH = ExtendedKeyUsageOID.SERVER_AUTH
@@ -37,8 +38,11 @@ EXPORTER_NAME = "node-exporter.strongbox.invalid"
 
 
 class AuthorityName(StrEnum):
-    """``cluster`` signs brokers among themselves and operators, ``zookeeper`` the ensemble and the
-    brokers as its clients, ``clients`` applications and the listener that they connect to."""
+    """The names of a cluster's three CAs.
+
+    ``cluster`` signs for inter-broker traffic and operators, ``zookeeper`` for the ensemble and the
+    brokers as its clients, and ``clients`` for applications and the listener that they connect to.
+    """
 
     CLUSTER = "cluster"
     ZOOKEEPER = "zookeeper"
@@ -46,7 +50,7 @@ class AuthorityName(StrEnum):
 
 
 def subject(common_name: str, organization: str, unit: str = "") -> x509.Name:
-    """``CN=common_name[,OU=unit],O=organization``."""
+    """Build the distinguished name ``CN=common_name[,OU=unit],O=organization``."""
     parts = [(NameOID.ORGANIZATION_NAME, organization)]
     if unit:
         parts.append((NameOID.ORGANIZATIONAL_UNIT_NAME, unit))
@@ -55,27 +59,29 @@ def subject(common_name: str, organization: str, unit: str = "") -> x509.Name:
 
 
 def common_name(name: x509.Name) -> str:
-    """Or all of it, when it has none."""
+    """Return the CN of a distinguished name, or the whole name if it has no CN."""
     found = name.get_attributes_for_oid(NameOID.COMMON_NAME)
     return str(found[0].value) if found else name.rfc4514_string()
 
 
 def authority_subject(cluster: str, name: AuthorityName, generation: int) -> x509.Name:
-    """The generation makes each one's subject distinct, so an issuer names exactly one key."""
+    """Build the subject of a CA certificate. It includes the generation, so that an issuer name
+    identifies one key.
+    """
     return subject(f"{cluster} {name} CA g{generation}", cluster)
 
 
 class LeafError(OperatorError):
-    """A certificate that cannot be issued; one line with the reason."""
+    """A certificate cannot be issued. The message is one line with the reason."""
 
 
 @dataclass(frozen=True)
 class LeafSpec:
-    """What a certificate must say.
+    """The required contents of a leaf certificate, and the CA that issues it.
 
-    ``usages`` are the extended key usages; ``dns_names`` and ``addresses`` the subject
-    alternative names, which may be empty for a certificate that is only a client's.
-    ``legacy_names`` are SANs of an earlier release that peers may still check: see `succeeding`.
+    ``usages`` are the extended key usages. ``dns_names`` and ``addresses`` are the SANs, which a
+    client-only certificate may lack. ``legacy_names`` are SANs of an earlier release that peers may
+    still check: see `succeeding`.
     """
 
     authority: AuthorityName
@@ -95,12 +101,17 @@ class LeafSpec:
 
     @property
     def general_names(self) -> list[x509.GeneralName]:
-        """An address is one wherever it was declared: no client looks for it among names."""
+        """The SANs, without duplicates.
+
+        An IP address in ``dns_names`` becomes an IP SAN, as no client matches an address against
+        DNS SANs.
+        """
         return list(dict.fromkeys(map(general_name, (*self.dns_names, *self.addresses))))
 
     def succeeding(self, current: x509.Certificate | None) -> LeafSpec:
-        """Return the spec for the successor of *current*, which keeps the legacy names only if
-        *current* has one of them."""
+        """Return the spec for renewing *current*, which keeps the legacy SANs only if *current* has
+        one of them.
+        """
         if current is None or not self.legacy_names or not sans_among(current, self.legacy_names):
             return self
         return replace(self, dns_names=(*self.dns_names, *self.legacy_names), legacy_names=())
@@ -124,7 +135,9 @@ def general_name(text: str) -> x509.DNSName | x509.IPAddress:
 
 @dataclass(frozen=True)
 class Leaf:
-    """A new certificate with its private key, which exists only here and on its way to a host."""
+    """A newly issued certificate with its private key, which exists only in memory until it is
+    delivered.
+    """
 
     key: PrivateKey = field(repr=False)
     certificate: x509.Certificate
@@ -139,9 +152,10 @@ def _of_host(
     extra_names: Iterable[str] = (),
     logs_in: bool = True,
 ) -> LeafSpec:
-    """
+    """Return the spec of a host's server certificate.
+
     :param extra_names: advertised names and load balancers.
-    :param logs_in: it is shown to other servers too.
+    :param logs_in: whether the host also presents it as a client certificate to other servers.
     """
     usages = (SERVER_AUTH, CLIENT_AUTH) if logs_in else (SERVER_AUTH,)
     names = (hostname, *extra_names)
@@ -150,27 +164,28 @@ def _of_host(
 
 # An ensemble member: server for brokers, server and client for the other members.
 zookeeper_server = partial(_of_host, AuthorityName.ZOOKEEPER, "zookeepers")
-# A broker among brokers; its listener checks itself with both usages when it starts.
+# A broker on the internal listener. Kafka tests the certificate with both usages at startup.
 broker_internal = partial(_of_host, AuthorityName.CLUSTER, "brokers")
 # Server for brokers, server and client for the other controllers.
 controller = partial(_of_host, AuthorityName.CLUSTER, "controllers")
-# A worker of Kafka Connect towards operators and the other workers. No rule of Kafka's knows the
-# unit.
+# A Kafka Connect worker, for operators and the other workers. No principal mapping rule matches its
+# OU.
 worker = partial(_of_host, AuthorityName.CLUSTER, "workers")
-# A broker towards clients. It logs in where it tries users' passwords on itself, and they need a
-# certificate.
+# A broker on a client listener. `logs_in` adds clientAuth, as when the listener requires a
+# certificate and the broker logs in to it to test users' passwords.
 broker_client_listener = partial(_of_host, AuthorityName.CLIENTS, "brokers", logs_in=False)
 
 
 def exporter(
     cluster: str, hostname: str, addresses: Iterable[str] = (), keeps_host_sans: bool = False
 ) -> LeafSpec:
-    """node_exporter as a server for Prometheus.
+    """Return the spec of the server certificate that node_exporter presents to Prometheus.
 
     It has none of the host's SANs: with them its key would pass as the host's broker or controller,
     whose peers check only the CA and the name. With a DNS SAN present, they ignore the common name.
 
-    :param keeps_host_sans: a certificate that has them already is renewed with them.
+    :param keeps_host_sans: whether a certificate that already has the host's SANs is renewed with
+        them.
     """
     legacy = (hostname, *addresses) if keeps_host_sans else ()
     return LeafSpec(
@@ -180,7 +195,8 @@ def exporter(
 
 
 def sender(cluster: str, hostname: str) -> LeafSpec:
-    """The audit forwarder as a client of the SIEM, which may check the host name.
+    """Return the spec of the audit forwarder's client certificate for the SIEM, which may check the
+    host name.
 
     Without serverAuth it cannot pass as a server, and no principal mapping rule matches its OU.
     """
@@ -188,10 +204,10 @@ def sender(cluster: str, hostname: str) -> LeafSpec:
 
 
 def broker_zookeeper_client(cluster: str) -> LeafSpec:
-    """A broker as ZooKeeper's client.
+    """Return the spec of the client certificate that brokers present to ZooKeeper.
 
-    One subject for all brokers, as it is the owner in ZooKeeper's ACLs; no alternative name, so
-    that it cannot pass for a member of the quorum.
+    All brokers share one subject, as it is the owner in ZooKeeper's ACLs. It has no SAN, so that it
+    cannot pass as a member of the quorum.
     """
     return LeafSpec(AuthorityName.ZOOKEEPER, "brokers", "brokers", cluster, (CLIENT_AUTH,))
 
@@ -202,7 +218,7 @@ def _outside(authority: AuthorityName, unit: str, cluster: str, name: str) -> Le
 
 # An application that uses the CLIENT listener as ``User:<name>``.
 client = partial(_outside, AuthorityName.CLIENTS, "clients")
-# One that also logs in with a password: alone the certificate is nobody's.
+# An application that also logs in with a password: the certificate alone maps to no principal.
 user = partial(_outside, AuthorityName.CLIENTS, "users")
 # A person or tool that administers the cluster through the INTERNAL listener.
 operator = partial(_outside, AuthorityName.CLUSTER, "operators")
@@ -212,7 +228,9 @@ prometheus = partial(_outside, AuthorityName.CLUSTER, "metrics", name="prometheu
 def expiry(
     issuer: x509.Certificate, lifetime: datetime.timedelta, now: datetime.datetime
 ) -> datetime.datetime:
-    """When a certificate issued now would end: never after its issuer."""
+    """Return when a certificate issued at *now* would expire, which is never later than
+    its issuer.
+    """
     end = min(now + lifetime, issuer.not_valid_after_utc)
     return end.replace(microsecond=0)
 
@@ -224,13 +242,14 @@ def issue(
     lifetime: datetime.timedelta,
     now: datetime.datetime,
 ) -> Leaf:
+    """Generate a private key, and issue a certificate for it according to *spec*."""
     if len(spec.common_name) > COMMON_NAME_LIMIT:
         raise LeafError(
             f"{spec.common_name!r} is longer than {COMMON_NAME_LIMIT} characters, the most that a "
             "certificate's subject can hold: choose a shorter host or client name"
         )
-    left = issuer.not_valid_after_utc - now
-    if left < min(LEAST_LIFETIME, lifetime):
+    ca_time_left = issuer.not_valid_after_utc - now
+    if ca_time_left < min(LEAST_LIFETIME, lifetime):
         raise LeafError(
             f"{issuer.subject.rfc4514_string()} expires on "
             f"{issuer.not_valid_after_utc:%Y-%m-%d %H:%M} UTC, too soon to issue anything: rotate "
@@ -260,30 +279,33 @@ def certificate(
     end: datetime.datetime,
     extensions: Iterable[x509.ExtensionType],
 ) -> x509.CertificateBuilder:
-    """What a certificate says, but for who signs it."""
+    """Return a certificate builder with everything set except the issuer."""
     builder = x509.CertificateBuilder().subject_name(subject).public_key(key.public_key())
     builder = builder.serial_number(x509.random_serial_number())
     builder = builder.not_valid_before(start.replace(microsecond=0)).not_valid_after(end)
-    for item in extensions:
-        critical = isinstance(item, x509.BasicConstraints | x509.KeyUsage)
-        builder = builder.add_extension(item, critical)
+    for extension in extensions:
+        critical = isinstance(extension, x509.BasicConstraints | x509.KeyUsage)
+        builder = builder.add_extension(extension, critical)
     return builder
 
 
 def key_usage(key_type: KeyType | None) -> x509.KeyUsage:
-    """Signatures; with RSA also key encipherment, which some verifiers ask for in servers.
+    """Build the KeyUsage extension of a leaf or CA certificate.
 
-    :param key_type: None for an authority, which signs certificates only.
+    A leaf gets digitalSignature, and with RSA also keyEncipherment, which some verifiers require of
+    servers.
+
+    :param key_type: None for a CA, which gets only keyCertSign and cRLSign.
     """
-    authority = key_type is None
+    is_ca = key_type is None
     return x509.KeyUsage(
-        digital_signature=not authority,
+        digital_signature=not is_ca,
         key_encipherment=key_type is KeyType.RSA_3072,
         content_commitment=False,
         data_encipherment=False,
         key_agreement=False,
-        key_cert_sign=authority,
-        crl_sign=authority,
+        key_cert_sign=is_ca,
+        crl_sign=is_ca,
         encipher_only=False,
         decipher_only=False,
     )

@@ -1,19 +1,21 @@
 """Authenticates the CA directory, with one signed manifest for each CA.
 
-``<CA>.manifest.json`` is a `Statement` that lists the CA's generations and which of them are not
-retired, and the output folders of its bundles. That of ``clients`` also lists external roots and
-writers' public keys. It is signed by the issuing generation and by its successor, so each
+``<CA>.manifest.json`` is a `Statement` that lists the CA's generations, which of them are not
+retired, and the output folders of its bundles. The manifest of ``clients`` also lists external
+roots and writers' public keys. It is signed by the issuing generation and by its successor, so each
 generation signs the next.
 
 A generation whose key is lost cannot sign its successor. The manifest then lists it as lost, and
-the successor signs alone; no host's anchor proves that, so the successor's key has to.
+the successor signs alone. No host's trust anchor covers that signature, so authentication then
+needs the successor's private key.
 
 The directory may hold less than its manifest lists, never more. So an entry is signed before its
 file is written and dropped after the file is gone, and a killed command leaves a valid directory.
 
-A valid signature only shows that the directory is consistent. The trust anchor is outside: a CA
-that a host already trusts, or a CA key that the passphrase decrypts. A directory of data formats
-1 to 4 has no manifests until it is adopted; each of its CAs then needs an anchor of its own.
+A valid signature only shows that the directory is consistent. The trust anchor is outside it: a CA
+that a host already trusts, or a CA key that the passphrase decrypts. A directory of data formats 1
+to 4 has no manifests until it is adopted (signed for the first time); each of its CAs then needs an
+anchor of its own.
 """
 
 from __future__ import annotations
@@ -62,7 +64,9 @@ def path_of(folder: Path, name: AuthorityName) -> Path:
 
 
 def previous_path_of(folder: Path, name: AuthorityName) -> Path:
-    """The manifest that stays valid until the successor of a lost key has its certificate."""
+    """Return the path of the backup manifest, valid until the successor of a lost CA key has its
+    certificate.
+    """
     return folder / f"{name}.manifest.previous.json"
 
 
@@ -71,24 +75,32 @@ def _lost_entry(item: Authority) -> str:
 
 
 def generation_entries(item: Authority) -> dict[str, str]:
+    """Return the manifest entries for one CA generation, each with its description."""
     digest = keys.spki_sha256(item.certificate)
     described = f"{item.path.name} (sha256 {stores.fingerprint(item.certificate)})"
     entries = {f"generation g{item.generation} {digest}": described}
-    if held := item.reference:
-        entries[f"key g{item.generation} {held.kind} {held.name}"] = item.key_path.name
+    if key_reference := item.reference:
+        entries[f"key g{item.generation} {key_reference.kind} {key_reference.name}"] = (
+            item.key_path.name
+        )
     if item.stage is not Stage.RETIRED:
         entries[f"{_TRUSTED}g{item.generation} {digest}"] = described
     return entries
 
 
 def writer_entry(writer: str, key: str) -> dict[str, str]:
-    """Return the entry for a writer's public key, given as `writer_keys.as_text`."""
+    """Return the manifest entry for a message writer's public key, given as
+    `writer_keys.as_text`.
+    """
     path = writer_keys.path_of(Path(identities.FOLDER), writer)
     return {f"writer {writer} {key}": f"the key ending in {key[-14:]} in {path}"}
 
 
 def output_entry(identity: Identity, out: str) -> dict[str, str]:
-    """Return the entry that lets a renewal write the identity's private key below *out*."""
+    """Return the manifest entry that lets a renewal write a client's private key below *out*.
+
+    The default folder needs no entry, so the result is then empty.
+    """
     if not out or out == ("metrics" if identity.is_prometheus else "clients"):
         return {}
     who = f"{identity.principal}/{identity.listener}" if identity.listener else identity.principal
@@ -97,7 +109,10 @@ def output_entry(identity: Identity, out: str) -> dict[str, str]:
 
 @dataclass(frozen=True)
 class Manifest:
-    """One CA's part of the directory. ``signed`` is None if the directory was never adopted."""
+    """One CA's manifest, together with the directory contents that it must cover.
+
+    ``signed`` is None if the CA has no manifest file.
+    """
 
     authorities: Authorities
     name: AuthorityName
@@ -114,7 +129,7 @@ class Manifest:
 
     @property
     def trusted(self) -> list[Authority]:
-        """The generations that truststores get."""
+        """The CA's generations that belong in truststores."""
         certificates = self.authorities.trusted(self.name, self.now)
         return [item for item in self.generations if item.certificate in certificates]
 
@@ -127,7 +142,9 @@ class Manifest:
 
     @property
     def signers(self) -> list[Authority]:
-        """The issuing generation, unless its key is lost, and its successor if it has one."""
+        """The CA generations that must sign: the issuing one, unless its key is lost, and any
+        successor.
+        """
         successor = self.authorities.successor(self.name)
         issuing = self.authorities.newest(self.name, Stage.ISSUING)
         if successor and issuing in self.lost:
@@ -143,7 +160,9 @@ class Manifest:
 
     @cached_property
     def foreign_keys(self) -> dict[str, str]:
-        """The entries that no passphrase or truststore can prove: roots and writers' keys."""
+        """The entries for external roots and writers' keys, which no passphrase or truststore can
+        authenticate.
+        """
         entries = {}
         for root in self.roots:
             digest = stores.fingerprint(root)
@@ -159,8 +178,9 @@ class Manifest:
 
     @property
     def contents(self) -> dict[str, str]:
-        """The entries that the directory's files need."""
-        # Nothing proves an expired generation, and its key could get a new certificate.
+        """The entries that the manifest must have to cover the files now in the CA directory."""
+        # An expired generation is not listed as trusted: nothing authenticates it, and its key
+        # could be given a new certificate.
         own = {
             entry: text
             for item in self.generations
@@ -171,13 +191,19 @@ class Manifest:
         return own | lost | self.foreign_keys
 
     def outputs(self) -> dict[str, str]:
-        """Return the entries for the output folders that the records in ``issued/`` name."""
+        """Return the manifest entries for the bundle output folders named by the records in
+        ``issued/``.
+        """
         records = identities.load(self.authorities.folder)
-        issued = [it for it in records if it.authority is self.name]
-        return dict(pair for it in issued for pair in output_entry(it, it.told.out).items())
+        issued = [identity for identity in records if identity.authority is self.name]
+        return dict(
+            pair
+            for identity in issued
+            for pair in output_entry(identity, identity.told.out).items()
+        )
 
     def unsigned(self, entries: Entries) -> list[str]:
-        """Describe those of the entries that are not signed."""
+        """Return the descriptions of the given entries that the signed manifest lacks."""
         signed = self.signed.entries if self.signed else frozenset()
         return list(dict.fromkeys(text for entry, text in entries.items() if entry not in signed))
 
@@ -192,23 +218,27 @@ class Manifest:
         return any(entry.startswith(_TRUSTED) for entry in entries - self.contents.keys())
 
     def unproven(self, anchors: Collection[x509.Certificate] = ()) -> list[Authority]:
-        """Return the generations whose keys must be decrypted to prove this part of the directory.
+        """Return the CA generations whose private keys must be opened to authenticate this
+        manifest.
 
         :param anchors: CA certificates that are already trusted. Only the newest generation among
             them vouches for others, as the key of an older one may have leaked.
         """
         if not self.signed:
             needed = self.trusted if anchors else [*self.trusted, *self.signers]
-            return [item for item in dict.fromkeys(needed) if item.certificate not in anchors]
-        known = [item for item in self.generations if item.certificate in anchors]
-        if known and self.signed.is_signed_by(known[-1].certificate):
+            return [ca for ca in dict.fromkeys(needed) if ca.certificate not in anchors]
+        anchored = [ca for ca in self.generations if ca.certificate in anchors]
+        if anchored and self.signed.is_signed_by(anchored[-1].certificate):
             return []
-        # Only a generation that has signed proves anything. Bundles need this one's key anyway.
-        offered = [item for item in self.signers if item.stage is not Stage.ANNOUNCED]
+        # Only a generation that signed the manifest can authenticate it. Prefer the one that issues
+        # client certificates, as bundles need its key anyway.
+        offered = [ca for ca in self.signers if ca.stage is not Stage.ANNOUNCED]
         return (offered or self.signers)[-1:]
 
     def prove(self, keyring: Keyring, anchors: Collection[x509.Certificate] = ()) -> Manifest:
-        """Return this manifest, proven with the passphrase where the anchors do not suffice."""
+        """Authenticate and return this manifest, opening CA keys where the trust anchors do not
+        suffice.
+        """
         for item in self.unproven(anchors):
             self.prove_key(item, keyring)
             if not self.signed and keyring.label(item):
@@ -216,7 +246,9 @@ class Manifest:
         return self
 
     def prove_key(self, item: Authority, keyring: Keyring) -> None:
-        """Raise unless the passphrase, or a key service, has a key made for this generation."""
+        """Raise unless the passphrase or a key service yields a key that was created for this CA
+        generation.
+        """
         try:
             label = keyring.label(item)
         except KeyMissingError as error:
@@ -235,13 +267,13 @@ class Manifest:
             ) from None
         if label not in ("", key_label(self.authorities.cluster, self.name, item.generation)):
             raise ManifestError(f"{item.key_path} is a copy of another CA's key: {_RESTORE}")
-        # Otherwise whoever once had the PIN could import a key of their own, and use it later.
+        # Otherwise anyone who once had the PIN could import a key of their own, and use it later.
         service = service_of(keyring.key(item))
         if service and service.has_one_role and item.reference:
-            found = service.find(item.reference.name)
-            if found and found.exposure:
+            info = service.find(item.reference.name)
+            if info and info.exposure:
                 raise ManifestError(
-                    f"the key {item.reference.name} in {service} {' and '.join(found.exposure)}, "
+                    f"the key {item.reference.name} in {service} {' and '.join(info.exposure)}, "
                     f"so it does not prove {item.path.name}: {_RESTORE}. If that CA is yours, "
                     "replace it like a lost key (`strongbox help ca-keys`)"
                 )
@@ -289,19 +321,20 @@ def _read(
     if signed.type != _label(authorities.cluster, name):
         raise ManifestError(f"{path} is of type {signed.type!r}, not this CA's manifest: {_REMEDY}")
     manifest = Manifest(authorities, name, now, signed)
-    for item in manifest.signers:
-        if not signed.is_signed_by(item.certificate):
+    for signer in manifest.signers:
+        if not signed.is_signed_by(signer.certificate):
             raise ManifestError(
-                f"{path} and {item.path.name} do not match (the manifest is not signed by that "
+                f"{path} and {signer.path.name} do not match (the manifest is not signed by that "
                 f"CA): {_REMEDY}"
             )
     return manifest
 
 
 def load(authorities: Authorities, name: AuthorityName, now: datetime.datetime) -> Manifest:
-    """Return a CA's manifest if it covers the directory. Needs no passphrase, and has no anchor.
+    """Read a CA's manifest, and raise ManifestError unless it covers the directory. Needs no
+    passphrase.
 
-    Call `Manifest.prove` before trusting anything in it.
+    This uses no trust anchor: call `Manifest.prove` before trusting the result.
     """
     refuse_reversed_rotation(authorities, name)
     manifest = read(authorities, name, now)
@@ -311,24 +344,26 @@ def load(authorities: Authorities, name: AuthorityName, now: datetime.datetime) 
 
 
 def refuse_reversed_rotation(authorities: Authorities, name: AuthorityName) -> None:
-    """Raise ManifestError for generations that no rotation leads to."""
+    """Raise ManifestError if a CA's generations have keys or stages that no rotation can
+    produce.
+    """
     issuing, newest = authorities.newest(name, Stage.ISSUING), authorities.generations[name][-1]
-    holders: dict[str, Authority] = {}
-    for item in authorities.generations[name]:
-        first = holders.setdefault(keys.spki_sha256(item.certificate), item)
-        if first is not item:
+    by_key: dict[str, Authority] = {}
+    for ca in authorities.generations[name]:
+        first = by_key.setdefault(keys.spki_sha256(ca.certificate), ca)
+        if first is not ca:
             raise ManifestError(
-                f"{item.path} has the same key as {first.path.name}, which no CA rotation "
+                f"{ca.path} has the same key as {first.path.name}, which no CA rotation "
                 f"produces: {_RESTORE}"
             )
-        if item.stage in (Stage.ANNOUNCED, Stage.OFFERED) and item is not newest:
+        if ca.stage in (Stage.ANNOUNCED, Stage.OFFERED) and ca is not newest:
             raise ManifestError(
-                f"{item.path} is marked as the next CA but is older than {newest.path.name}, "
+                f"{ca.path} is marked as the next CA but is older than {newest.path.name}, "
                 f"which no CA rotation produces: {_RESTORE}"
             )
-        if item.stage is Stage.RETIRED and item.generation > issuing.generation:
+        if ca.stage is Stage.RETIRED and ca.generation > issuing.generation:
             raise ManifestError(
-                f"{item.path} is newer than the issuing CA {issuing.path.name} but is marked as "
+                f"{ca.path} is newer than the issuing CA {issuing.path.name} but is marked as "
                 f"retired, which no CA rotation produces: {_RESTORE}"
             )
 
@@ -341,14 +376,14 @@ def update(
     added: Iterable[str] = (),
     successor: PrivateKey | None = None,
 ) -> None:
-    """Sign a manifest again: with the added entries, and without those whose files are gone.
+    """Sign a manifest again, with the *added* entries and without those whose files are gone.
 
-    A directory without this manifest is adopted, which takes `Manifest.foreign_keys` and
+    If the CA has no manifest yet, one is created, which takes `Manifest.foreign_keys` and
     `Manifest.outputs` on trust.
 
     :param successor: the key of a generation that is being created, which signs too.
     """
-    # Two commands would each drop the entry that the other one adds.
+    # Without the lock, two concurrent commands would each drop the entry that the other adds.
     with files.locked(authorities.folder, _busy(authorities.folder)):
         manifest = load(authorities, name, now).prove(keyring)
         outputs: Iterable[str]
@@ -365,7 +400,9 @@ def update(
 def record_loss(
     found: Manifest, lost: Iterable[Authority], added: Entries, key: PrivateKey
 ) -> None:
-    """Sign a proven manifest with the successor's *key* alone, listing the lost generations."""
+    """Add the *lost* CA generations to an authenticated manifest, and sign it with the successor's
+    *key* alone.
+    """
     folder = found.authorities.folder
     outputs = set(found.outputs())
     with files.locked(folder, _busy(folder)):
@@ -388,8 +425,11 @@ def add(
     now: datetime.datetime,
     entries: Entries,
 ) -> None:
-    """Sign new entries. A directory without manifests is left so: only hosts can show that it was
-    never signed, so adoption is left to a deploy."""
+    """Add entries to a CA's manifest and sign it again, unless it has them already.
+
+    Does nothing if there is no manifest: only hosts can show that the directory was never signed,
+    so a deploy must create the first one.
+    """
     manifest = load(authorities, name, now) if entries else None
     if manifest and manifest.signed and manifest.unsigned(entries):
         update(authorities, name, keyring, now, entries)

@@ -1,6 +1,6 @@
-"""Makes authorities, and takes them from one stage to the next.
+"""Creates CAs and new CA generations, and advances them through the stages of a rotation.
 
-Nothing here overwrites a key or certificate: what is there is somebody's only copy.
+No key or certificate is ever overwritten, as it may be the only copy.
 """
 
 from __future__ import annotations
@@ -57,17 +57,17 @@ def create(
     key_type: KeyType = KeyType.EC_P256,
     names: Collection[AuthorityName] = tuple(AuthorityName),
 ) -> Authorities:
-    """Makes the first generation of those of *names* that have none; never overwrites.
+    """Create the first generation of each CA in *names* that has none. Never overwrites a file.
 
-    A run that was killed is finished by the next one with the same passphrase.
+    Running it again with the same passphrase finishes an interrupted run.
 
-    :raises AlreadyThere: when all are complete.
-    :raises WrongPassphrase: when keys are there already and the passphrase does not open them.
+    :raises AlreadyThere: if all the CAs exist.
+    :raises WrongPassphrase: if the passphrase does not decrypt the existing keys.
     """
     folder = folder_of(authority_dir, cluster)
-    later = {name for name, number, stage, _ in certificate_files(folder)
+    rotated_cas = {name for name, number, stage, _ in certificate_files(folder)
              if number > 1 or stage is not Stage.ISSUING}  # fmt: skip
-    paths = {name: folder / f"{name}-g1.crt" for name in names if name not in later}
+    paths = {name: folder / f"{name}-g1.crt" for name in names if name not in rotated_cas}
     key_paths = {name: key_path_of(folder, name, 1) for name in paths}
     if all(path.exists() and key_paths[name].exists() for name, path in paths.items()):
         raise AlreadyThere(
@@ -77,25 +77,27 @@ def create(
     keyring = _keyring(passphrase)
     if not keyring.service:
         require_strong(keyring.passphrase())
-    # One passphrase for all, so what is there must open with it before anything is added; and no
-    # certificate may have lost its key.
+    # All CA keys share one passphrase, so it must decrypt the existing keys before another is
+    # added. Every existing certificate must also have its key.
     for name, key_path in key_paths.items():
         if paths[name].exists() and not key_path.exists():
             raise AuthorityMissing(f"{key_path} is missing: restore it from a backup")
         if not keyring.service and key_path.suffix == ".age" and key_path.exists():
             open_key(key_path, keyring.passphrase())
     for name, number, stage, _ in certificate_files(folder):
-        rotated = key_path_of(folder, name, number)
-        is_file = not keyring.service and rotated.suffix == ".age" and rotated.exists()
-        if name in later and stage is not Stage.RETIRED and is_file:
-            open_key(rotated, keyring.passphrase())
+        rotated_key = key_path_of(folder, name, number)
+        is_file = not keyring.service and rotated_key.suffix == ".age" and rotated_key.exists()
+        if name in rotated_cas and stage is not Stage.RETIRED and is_file:
+            open_key(rotated_key, keyring.passphrase())
 
-    def sign(made: Authority, key: PrivateKey) -> None:
+    def sign_manifest(made: Authority, key: PrivateKey) -> None:
         manifest.write(folder, cluster, made.name, manifest.generation_entries(made), [key])
 
     for name, path in paths.items():
         if not path.exists():
-            _make(folder, cluster, name, 1, Stage.ISSUING, keyring, now, days, key_type, sign)
+            _make(
+                folder, cluster, name, 1, Stage.ISSUING, keyring, now, days, key_type, sign_manifest
+            )
     return load(authority_dir, cluster)
 
 
@@ -110,12 +112,13 @@ def announce(
     lost: Collection[str] = (),
     anchors: Collection[x509.Certificate] = (),
 ) -> Authority:
-    """Makes the generation that is to replace the present one, or returns the one that is there.
+    """Create a CA's next generation at the ANNOUNCED stage, or return the pending one if it exists.
 
-    The present generation signs the new one in the manifest, also if it has expired.
+    The current generation signs the new one in the manifest, even if it has expired.
 
     :param lost: IDs of generations whose keys are lost, and which therefore do not sign.
-    :param anchors: the CAs that hosts trust, which prove the directory in place of a lost key.
+    :param anchors: the CAs that hosts trust, which authenticate the directory in place of a lost
+        key.
     """
     folder, cluster, keyring = authorities.folder, authorities.cluster, _keyring(passphrase)
     successor = authorities.successor(name)
@@ -125,33 +128,43 @@ def announce(
         issuing, successor = successor, None
     if successor and issuing.id not in lost:
         return successor
-    gone = [item for item in authorities.generations[name] if item.id in lost]
-    found = manifest.load(authorities, name, now)
-    if issuing in gone:
-        found.prove(keyring, anchors)
+    lost_cas = [item for item in authorities.generations[name] if item.id in lost]
+    ca_manifest = manifest.load(authorities, name, now)
+    if issuing in lost_cas:
+        ca_manifest.prove(keyring, anchors)
     else:
         keyring.key(issuing)
-        found.prove(keyring)
+        ca_manifest.prove(keyring)
 
-    def sign(made: Authority, key: PrivateKey) -> None:
+    def sign_manifest(made: Authority, key: PrivateKey) -> None:
         entries = manifest.generation_entries(made)
-        if issuing in gone:
-            manifest.record_loss(found, gone, entries, key)
-            # Only now, so that the CA before it goes on issuing if no new key can be created.
+        if issuing in lost_cas:
+            manifest.record_loss(ca_manifest, lost_cas, entries, key)
+            # Advance only now, so that the previous generation keeps issuing if no new key can be
+            # created.
             if issuing.stage is not Stage.ISSUING:
                 advance(issuing, Stage.ISSUING)
         else:
             manifest.update(authorities, name, keyring, now, entries, key)
 
     if not successor:
-        if not keyring.service and (issuing.reference or issuing in gone):
+        if not keyring.service and (issuing.reference or issuing in lost_cas):
             _check_passphrase(authorities, keyring, lost)
         number = authorities.generations[name][-1].generation + 1
         successor = _make(
-            folder, cluster, name, number, Stage.ANNOUNCED, keyring, now, days, key_type, sign
+            folder,
+            cluster,
+            name,
+            number,
+            Stage.ANNOUNCED,
+            keyring,
+            now,
+            days,
+            key_type,
+            sign_manifest,
         )
-    elif issuing not in found.lost:
-        sign(successor, keyring.key(successor))
+    elif issuing not in ca_manifest.lost:
+        sign_manifest(successor, keyring.key(successor))
     manifest.previous_path_of(folder, name).unlink(missing_ok=True)
     return successor
 
@@ -161,7 +174,10 @@ def _keyring(given: Passphrase | Keyring) -> Keyring:
 
 
 def _check_passphrase(authorities: Authorities, keyring: Keyring, lost: Collection[str]) -> None:
-    """One passphrase for all: a second one would be found out only when it is needed."""
+    """Require a strong passphrase that decrypts every CA key file in use.
+
+    All keys must share one passphrase: a second one would go unnoticed until a key is needed.
+    """
     require_strong(keyring.passphrase())
     for item in authorities.all():
         if not item.reference and item.stage is not Stage.RETIRED and item.id not in lost:
@@ -169,7 +185,7 @@ def _check_passphrase(authorities: Authorities, keyring: Keyring, lost: Collecti
 
 
 def advance(authority: Authority, stage: Stage) -> Authority:
-    """Writes down that a generation has reached a stage; one rename, so it is done or not."""
+    """Record a CA generation's new rotation stage by atomically renaming its certificate file."""
     before_change()
     after = replace(authority, stage=stage)
     try:
@@ -195,11 +211,14 @@ def _make(
     key_type: KeyType,
     sign: Callable[[Authority, PrivateKey], None],
 ) -> Authority:
-    """The certificate is written last, so it always has its key and its entry in the manifest."""
-    key_path, held = key_path_of(folder, name, generation), None
+    """Create the key, manifest entry and certificate of a CA generation.
+
+    The certificate is written last, so it never exists without the other two.
+    """
+    key_path, key_reference = key_path_of(folder, name, generation), None
     try:
         folder.mkdir(mode=0o700, parents=True, exist_ok=True)
-        # As in `_new_key`, only `ca init` takes the key that a killed command has left.
+        # As in `_new_key`, only `ca init` reuses a key left by a killed command.
         if key_path.suffix == ".json":
             kind = keyring.service.kind if keyring.service else ""
             if generation > 1 or reference.read(key_path, cluster).kind != kind:
@@ -207,14 +226,14 @@ def _make(
                 key_path = key_path_of(folder, name, generation)
         if keyring.service:
             key_path = key_path.with_suffix(".json")
-            held, key = creation.create_key(key_path, cluster, keyring.service, key_type)
+            key_reference, key = creation.create_key(key_path, cluster, keyring.service, key_type)
         else:
             label = key_label(cluster, name, generation)
             key = _new_key(key_path, label, generation, keyring.passphrase(), key_type)
         certificate = self_signed(cluster, name, generation, key, days, now)
-        made = Authority(name, generation, certificate, key_path, stage, held)
-        sign(made, key)
-        files.write_new(made.path, certificate.public_bytes(Encoding.PEM), 0o644)
+        ca = Authority(name, generation, certificate, key_path, stage, key_reference)
+        sign(ca, key)
+        files.write_new(ca.path, certificate.public_bytes(Encoding.PEM), 0o644)
     except FileExistsError as error:
         raise AuthorityError(
             f"{error.filename2 or error.filename} appeared meanwhile: another command is creating "
@@ -225,25 +244,25 @@ def _make(
             f"{error.filename or folder}: {error.strerror}: check permissions and free space in "
             "the CA directory, then run the same command again to finish"
         ) from None
-    return made
+    return ca
 
 
 def _new_key(
     path: Path, label: str, generation: int, passphrase: Passphrase, key_type: KeyType
 ) -> PrivateKey:
-    """Generate and store a CA's key, or take the one that a killed `ca init` has left.
+    """Generate a CA key and store it encrypted, or reuse the one left by a killed `ca init`.
 
-    Any other key without a certificate is set aside: it may come from someone who knows the
-    passphrase, and who is the reason for the rotation.
+    Any other key without a certificate is set aside: it may have been planted by someone who knows
+    the passphrase, and who is the reason for the rotation.
     """
     if path.exists():
-        if generation == 1 and (left := open_labelled(path, passphrase))[1] == label:
-            return left[0]
+        if generation == 1 and (existing := open_labelled(path, passphrase))[1] == label:
+            return existing[0]
         path.rename(f"{path}.unused-{secrets.token_hex(4)}")
     key = keys.generate(key_type)
     labelled = f"{label}\n".encode() + keys.to_pem(key)
-    sealed = pyrage.passphrase.encrypt(labelled, passphrase.reveal(), armored=True)
-    files.write_new(path, sealed, 0o600)
+    encrypted = pyrage.passphrase.encrypt(labelled, passphrase.reveal(), armored=True)
+    files.write_new(path, encrypted, 0o600)
     return key
 
 
@@ -255,7 +274,9 @@ def self_signed(
     days: int,
     now: datetime.datetime,
 ) -> x509.Certificate:
-    """The certificate of a new authority: signs leaves only, for *days* from now."""
+    """Build a self-signed CA certificate that is valid for *days* and can sign only leaf
+    certificates.
+    """
     own_name = authority_subject(cluster, name, generation)
     start = now.replace(microsecond=0)
     extensions = [

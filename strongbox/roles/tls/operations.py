@@ -35,7 +35,7 @@ from strongbox.roles.tls.requests import ask, have_signed
 from strongbox.roles.tls.settings import TlsSettings
 from strongbox.roles.tls.stores import StoreType
 
-MODE = "640"  # of the service's group, whose only member it is
+MODE = "640"  # readable by the service's group, which has no other member
 
 
 @operation()
@@ -46,23 +46,24 @@ def key_and_trust_stores(
     foreseen: bool | None = None,
     goes_on: bool = False,
 ) -> Commands:
-    """
-    Makes each store hold what it must, deciding from what it holds.
+    """Write the host's keystores and truststores that differ from the desired state.
 
-    A new private key is made in memory and travels to the host on the command's own stdin. One that
-    an authority outside shall certify is made on the host; without a usable certificate the host
-    stops here until that is done.
+    A new private key is generated in memory and sent to the host on the command's stdin. A key for
+    an external CA to certify is generated on the host; a host without a usable certificate stops
+    here until the CA has signed.
 
-    + only_trust: leaves keys and certificates; see `roles.tls.rotation` for why
-    + foreseen: whether this will change something, for a plan whose earlier steps decide that
-    + goes_on: also without a certificate that a signer has not signed, as others need theirs
+    + only_trust: write only truststores, unless peers already reject the certificate; see
+    `roles.tls.rotation.plan`
+    + foreseen: whether to plan a change, for a run in which earlier steps decide that
+    + goes_on: continue even if the external signer failed, as other hosts still need their
+    certificates
     """
-    what = "truststores" if only_trust else "keys, certificates and truststores"
+    description = "truststores" if only_trust else "keys, certificates and truststores"
     if foreseen is not None and not state.is_executing:
         if foreseen:
             yield StringCommand(":")
         else:
-            host.noop(f"{what} will be up to date")
+            host.noop(f"{description} will be up to date")
         return
     reading = read()
     due = {
@@ -71,25 +72,26 @@ def key_and_trust_stores(
         if item.shut_out or (item.trust_differs if only_trust else item.writes or item.request)
     }
     waits = {} if only_trust else dict(reading.decisions)
-    untidy = loose(reading.seen, certificates.owner)
-    if not due and not untidy:
-        if stopped := _waiting(waits):
-            raise refuse(stopped)
-        host.noop(f"{what} are up to date")
+    wrong_permissions = loose(reading.seen, certificates.owner)
+    if not due and not wrong_permissions:
+        if blockers := _waiting(waits):
+            raise refuse(blockers)
+        host.noop(f"{description} are up to date")
         return
     forget()
     if showing_changes():
-        _show(reading.seen, due, untidy)
-    for path in untidy:
+        _show(reading.seen, due, wrong_permissions)
+    for path in wrong_permissions:
         yield attributes_command(ManagedFile(path, b"", "root", certificates.owner, MODE))
     if not state.is_executing:
-        yield StringCommand(":")  # from here on authorities' keys are used
+        yield StringCommand(":")  # the rest needs CA keys, so it is not run while planning
         return
     authorities = authority.load(certificates.settings.authority_dir, certificates.cluster)
     try:
         _prove_new_trust(certificates, reading, authorities)
         for base, planned in due.items():
-            # Who is shut out needs both at once, as Kafka uses no trust that refuses its own key.
+            # A host whose certificate is rejected needs both stores at once: Kafka does not load a
+            # truststore that rejects its own certificate.
             with_key, decision = not only_trust or planned.shut_out, planned
             if with_key and planned.to_sign:
                 decision = yield from have_signed(certificates, base, planned)
@@ -100,26 +102,28 @@ def key_and_trust_stores(
                 yield from _write_key(certificates, base, decision, authorities)
     except OperatorError as error:
         raise refuse(str(error)) from None
-    if stopped := _waiting(waits):
-        # Only this host: the others have requests to write too.
-        yield FunctionCommand(stop_run, (stopped,), {})
+    if blockers := _waiting(waits):
+        # Stop only this host: the others must still write their CSRs.
+        yield FunctionCommand(stop_run, (blockers,), {})
 
 
 def _prove_new_trust(
     certificates: HostCertificates, reading: Reading, authorities: Authorities
 ) -> None:
-    """Authenticate the CAs that truststores gain: the directory may have changed during the run."""
+    """Authenticate the CAs that are added to truststores, as the CA directory may have changed
+    during the run.
+    """
     gained = [
-        item
+        ca
         for base, decision in reading.decisions.items()
-        for item in decision.wanted.trusted
-        if item not in decision.seen.trusted and not certificates.stores[base].issuers
+        for ca in decision.wanted.trusted
+        if ca not in decision.seen.trusted and not certificates.stores[base].issuers
     ]
     if not gained:
         return
-    # The manifest, which is proven below, lists the external roots.
-    known = (*authorities.known(), *external.roots(authorities.folder, now()))
-    if any(item not in known or item in authorities.retired() for item in gained):
+    # The external roots are covered by the manifest, which is authenticated below.
+    known_cas = (*authorities.known(), *external.roots(authorities.folder, now()))
+    if any(ca not in known_cas or ca in authorities.retired() for ca in gained):
         raise AuthorityError(
             f"{authorities.folder} changed during the run: find out who changed this CA directory "
             "(git status), then run again"
@@ -129,25 +133,26 @@ def _prove_new_trust(
 
 
 def keyring(settings: TlsSettings) -> Keyring:
-    """The authorities' keys, opened at most once in a run."""
+    """Return the run's shared CA keyring, so that each CA key is opened at most once."""
     return once("keyring", lambda: Keyring.of(settings))
 
 
 def loose(seen: HostStores, owner: str) -> list[str]:
-    """Files whose owner or mode is not the one they must have.
+    """Return the paths of the store files whose owner, group or mode is wrong.
 
-    Only regular files: to change the mode of a link is to change that of what it leads to.
+    Anything but a regular file is refused: changing a symlink's mode would change that of its
+    target.
     """
-    found = []
-    for path, item in seen.files.items():
-        if item.kind is not Kind.FILE:
+    paths = []
+    for path, file in seen.files.items():
+        if file.kind is not Kind.FILE:
             raise refuse(
-                f"{path} is a {item.kind.value}, but must be a regular file with a key or "
+                f"{path} is a {file.kind.value}, but must be a regular file with a key or "
                 "truststore: inspect it and move it away by hand, then run again"
             )
-        if (item.owner, item.group, item.mode) != ("root", owner, MODE):
-            found.append(path)
-    return found
+        if (file.owner, file.group, file.mode) != ("root", owner, MODE):
+            paths.append(path)
+    return paths
 
 
 def _show(seen: HostStores, due: Mapping[str, Decision], untidy: Sequence[str]) -> None:
@@ -174,7 +179,9 @@ def _show(seen: HostStores, due: Mapping[str, Decision], untidy: Sequence[str]) 
 def _write_trust(
     certificates: HostCertificates, base: str, decision: Decision, seen: HostStores
 ) -> Commands:
-    """The truststore, after the password that both stores have."""
+    """Yield the commands that write the truststore if it is due, after any missing PKCS#12 password
+    file.
+    """
     paths = certificates.paths(base)
     if paths.password and paths.password not in seen.files:
         yield _write(certificates, paths.password, stores.new_password().encode())
@@ -187,20 +194,20 @@ def _write_trust(
 def _write_key(
     certificates: HostCertificates, base: str, decision: Decision, authorities: Authorities
 ) -> Commands:
-    """The key store, or the request for one that an authority outside shall certify."""
+    """Yield the commands that write the keystore, or that create a CSR for the external CA."""
     paths = certificates.paths(base)
-    wanted, spec = decision.wanted, decision.wanted.spec
-    if wanted.external and decision.request:  # by hand
-        yield from ask(base, spec, wanted.external, not decision.seen.asked)
+    desired, spec = decision.wanted, decision.wanted.spec
+    if desired.external and decision.request:  # the CSR is signed manually
+        yield from ask(base, spec, desired.external, not decision.seen.asked)
     elif decision.signed:
-        # Of the host's new key and what an authority outside has signed for it.
+        # Combine the key that the host generated with the chain that the external CA signed.
         key, content = stores.new_key(base), stores.pem_truststore(decision.signed)
         convert = partial(stores.certified_command, paths.password, key)
         yield _write(certificates, paths.keystore, content, convert)
         yield StringCommand("rm -f", QuoteString(key))
     elif decision.issue:
         issuer, keys = authorities.current(spec.authority, now()), keyring(certificates.settings)
-        content = stores.pem_keystore(keys.issue(spec, issuer, wanted.lifetime, now()))
+        content = stores.pem_keystore(keys.issue(spec, issuer, desired.lifetime, now()))
         convert = partial(stores.key_command, paths.password)
         yield _write(certificates, paths.keystore, content, convert if paths.password else None)
 
@@ -211,35 +218,45 @@ def _write(
     content: bytes,
     convert: Callable[[str, str], Sequence[str]] | None = None,
 ) -> StringCommand:
-    """:param convert: makes the store of what has come."""
+    """Return the command that writes a secret store file on the host.
+
+    :param convert: returns the command line that turns the uploaded file into the store.
+    """
     file = ManagedFile(path, content, "root", certificates.owner, MODE, secret=True)
     return write_command(file, convert)
 
 
 def _waiting(waits: Mapping[str, Decision]) -> str:
-    """Tells what has to be done outside; returns what the host cannot go on without."""
-    said = {f"{base}: {item.waits}": item.usable for base, item in waits.items() if item.waits}
+    """Report the actions that stores are waiting for, such as an external CA's signature.
+
+    Those of usable stores are logged as warnings. The others block the host, and are returned as
+    one message.
+    """
+    messages = {f"{base}: {item.waits}": item.usable for base, item in waits.items() if item.waits}
     if showing_changes():
-        for text, usable in said.items():
+        for text, usable in messages.items():
             if usable:
                 host.log(text, logger.warning)
-    return "\n".join(text for text, usable in said.items() if not usable)
+    return "\n".join(text for text, usable in messages.items() if not usable)
 
 
 @operation()
 def other_stores_absent(
     bases: Sequence[str], store_type: StoreType, unused: Sequence[str] = ()
 ) -> Commands:
-    """
-    Removes the files of these stores that are not of the wanted *store_type*.
+    """Remove the files of the given stores that are not of *store_type*.
 
-    + unused: stores of which nothing is to be left
+    + unused: base paths of stores to remove completely
     """
     yield from only_wanted(dict.fromkeys(bases, store_type), unused)
 
 
 def only_wanted(old: Mapping[str, StoreType], unused: Sequence[str]) -> Commands:
-    """The same, of stores with the kind that is wanted of each."""
+    """Yield the commands that remove unused stores, and files of the wrong store type.
+
+    :param old: the type to keep, by each store's base path.
+    :param unused: base paths of stores to remove completely.
+    """
     if not old and not unused:
         host.noop("there are no unused stores")
         return

@@ -1,4 +1,4 @@
-"""Every certificate of a cluster in every place, with what has to be done about it. Pure."""
+"""Builds the report of all the cluster's certificates, each with its problem and remedy. Pure."""
 
 from __future__ import annotations
 
@@ -20,11 +20,15 @@ from strongbox.roles.tls.settings import TlsSettings
 SITE = "pyinfra INVENTORY deploys/site.py"
 RENEW = "pyinfra INVENTORY deploys/rotate_certs.py"
 RECOVER = f"{RENEW} --data rotate=recover"
-# One broker is restarted behind the gate, which needs others that answer.
+# Restarting one broker needs a health check, which fails if all the others have expired too.
 EXPIRED = f"{RENEW}, or when all have expired: --data rotate=recover"
 
 
 class Kind(StrEnum):
+    """Where a reported certificate was found: in a keystore, on a port, or as a CA's or a
+    client's.
+    """
+
     STORE = "store"
     PORT = "port"
     AUTHORITY = "authority"
@@ -33,10 +37,10 @@ class Kind(StrEnum):
 
 @dataclass(frozen=True)
 class Entry:
-    """One certificate in one place.
+    """One row of the certificate report: a certificate in one location.
 
-    ``host`` is empty for what lies on this machine. ``renew_from`` is when its renewal is due.
-    ``problem`` is empty when all is well, and ``remedy`` then too.
+    ``host`` is empty for a certificate on the operator's machine. ``renew_from`` is when its
+    renewal is due. ``problem`` and ``remedy`` are empty if it is in order.
     """
 
     kind: Kind
@@ -49,13 +53,16 @@ class Entry:
 
     @property
     def issuer(self) -> str:
-        """The common name of who signed it."""
+        """The common name of the certificate's issuer; empty if there is no certificate."""
         return common_name(self.certificate.issuer) if self.certificate else ""
 
 
 @dataclass(frozen=True)
 class Overview:
-    """``unknown`` is what could not be told, by host."""
+    """The status of all of a cluster's certificates.
+
+    ``unknown`` describes, by host, what could not be checked.
+    """
 
     cluster: str
     at: datetime.datetime
@@ -85,9 +92,10 @@ def of_stores(
     strangers: Mapping[str, str],
     retired: Collection[x509.Certificate] = (),
 ) -> Iterator[Entry]:
-    """
-    :param fraction: part of a certificate's lifetime before whose end it is renewed.
-    :param strangers: what `stranger_of` says of each store.
+    """Yield a report entry for the certificate in each of a host's keystores.
+
+    :param fraction: renewal is due when less than this part of a certificate's lifetime remains.
+    :param strangers: the result of `stranger_of` for each store.
     """
     for base, store in seen.items():
         name = base.rpartition("/")[2]
@@ -114,28 +122,37 @@ def of_ports(
     listeners: Iterable[tuple[str, Listener]],
     served: Mapping[int, Served],
 ) -> Iterator[Entry]:
-    """What is shown on each port that answers, see `silent` for the others.
+    """Yield a report entry for the certificate on each port that responded. `silent` lists the
+    other ports.
 
-    :param listeners: each with the store whose certificate it shows.
+    :param listeners: pairs of a store's base path and a listener that presents its certificate.
     """
-    for base, at in listeners:
-        answer = served.get(at.port)
-        if answer is not None and answer.leaf is not None:
-            problem = differences(served, at, seen[base]).removeprefix(f"port {at.port} ")
-            name = f"{at.port} {base.rpartition('/')[2]}"
-            yield Entry(Kind.PORT, host, name, answer.leaf, None, problem, RENEW if problem else "")
+    for base, listener in listeners:
+        handshake = served.get(listener.port)
+        if handshake is not None and handshake.leaf is not None:
+            problem = differences(served, listener, seen[base]).removeprefix(
+                f"port {listener.port} "
+            )
+            name = f"{listener.port} {base.rpartition('/')[2]}"
+            yield Entry(
+                Kind.PORT, host, name, handshake.leaf, None, problem, RENEW if problem else ""
+            )
 
 
 def silent(listeners: Iterable[tuple[str, Listener]], served: Mapping[int, Served]) -> list[int]:
-    """Ports that should complete a handshake and did not."""
-    shown = {port for port, answer in served.items() if answer.leaf}
-    return [at.port for _, at in listeners if not at.optional and at.port not in shown]
+    """Return the required ports that did not complete a TLS handshake."""
+    responding = {port for port, handshake in served.items() if handshake.leaf}
+    return [
+        listener.port
+        for _, listener in listeners
+        if not listener.optional and listener.port not in responding
+    ]
 
 
 def of_authorities(
     authorities: Authorities, settings: TlsSettings, now: datetime.datetime
 ) -> Iterator[Entry]:
-    """Those that somebody trusts."""
+    """Yield a report entry for each generation of the cluster's CAs that is not retired."""
     for authority in authorities.all():
         if authority.stage is Stage.RETIRED:
             continue
@@ -155,7 +172,7 @@ def of_authorities(
 def of_issuers(
     file: str, issuers: Sequence[x509.Certificate], settings: TlsSettings, now: datetime.datetime
 ) -> Iterator[Entry]:
-    """Authorities outside that a listener trusts."""
+    """Yield a report entry for each external CA that a listener trusts."""
     valid = any(now <= item.not_valid_after_utc for item in issuers)
     for certificate in issuers:
         name, due = common_name(certificate.subject), _successor_due(certificate, settings)
@@ -165,13 +182,17 @@ def of_issuers(
             "applications have switched"
         )
         if problem == "expired":
-            what = "remove it from" if valid else "replace it by its successor in"
-            remedy = f"{what} {file}, then {SITE}"
+            action = "remove it from" if valid else "replace it by its successor in"
+            remedy = f"{action} {file}, then {SITE}"
         yield Entry(Kind.AUTHORITY, "", name, certificate, due, problem, remedy if problem else "")
 
 
 def _successor_due(certificate: x509.Certificate, settings: TlsSettings) -> datetime.datetime:
-    """From then on what an authority issues ends earlier than it should."""
+    """Return when a CA should be replaced.
+
+    That is once it is due for renewal, and expires too soon to issue certificates of the full
+    lifetime.
+    """
     shortens = certificate.not_valid_after_utc - datetime.timedelta(days=settings.leaf_days)
     return max(shortens, renewed_from(certificate, settings.renew_fraction))
 
@@ -179,10 +200,11 @@ def _successor_due(certificate: x509.Certificate, settings: TlsSettings) -> date
 def of_identities(
     issued: Sequence[Identity], authorities: Authorities, fraction: float, now: datetime.datetime
 ) -> Iterator[Entry]:
+    """Yield a report entry for each client in the list of issued certificates."""
     for identity in issued:
         name = f"{identity.principal} {identity.listener}".rstrip()
         certificate = identity.certificate
-        # In place of one is the authority's own, which no renewal makes last longer.
+        # A client without a certificate has the CA's in its record, which no renewal extends.
         due = renewed_from(certificate, fraction) if identity.has_certificate else None
         problem = _time_problem(certificate, due, now) if due else ""
         issuing = authorities.newest(identity.authority, Stage.OFFERED, Stage.ISSUING)

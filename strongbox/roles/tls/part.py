@@ -1,4 +1,6 @@
-"""What key stores add to a host."""
+"""The tls role's probes and checks for a host: certificates, CA keys, file permissions
+and clock.
+"""
 
 from __future__ import annotations
 
@@ -34,23 +36,33 @@ CLOCKS = Check(
     "The host's clock is within 5 seconds, plus the query's round trip, of the verifying machine's",
     ("PCI 10.6.1", "SC-45"),
 )
-_IN_STEP_S = 5  # so much tells two events on different hosts apart
+_IN_STEP_S = 5  # close enough to order events on different hosts
 
 
 def authentication_failures(certificates: HostCertificates, seen: anchors.Seen) -> list[str]:
-    """Describe what in the CA directory the host's own CAs do not vouch for."""
+    """Return a finding for everything in the CA directory that the host's trusted CAs do not
+    authenticate.
+    """
     authorities = authority.load(certificates.settings.authority_dir, certificates.cluster)
     try:
-        found = anchors.manifests(certificates, seen, authorities, now())
-        unproven = [item for own, trusted in found for item in own.unproven(trusted)]
-        unsigned = [it for own, _ in found if not own.signed for it in own.foreign_keys.values()]
+        manifests = anchors.manifests(certificates, seen, authorities, now())
+        unproven = [
+            item for ca_manifest, trusted in manifests for item in ca_manifest.unproven(trusted)
+        ]
+        unsigned = [
+            it
+            for ca_manifest, _ in manifests
+            if not ca_manifest.signed
+            for it in ca_manifest.foreign_keys.values()
+        ]
     except OperatorError as error:
         return [str(error)]
     keys = {item.key_path for item in authorities.all()}
     stray = sorted(set(authorities.folder.glob("*.key.age")) - keys)
     stray += sorted(set(authorities.folder.glob("*.key.json")) - keys)
     return [
-        # Whoever knows the passphrase could leave one, and later use it as proof of a new CA.
+        # Anyone who knows the passphrase could plant such a key, and later authenticate a new CA
+        # with it.
         *(f"{path} has no certificate: unless a rotation was killed, remove it" for path in stray),
         *(f"no CA that the host trusts has signed {item.path}" for item in unproven),
         *(f"{item} is not signed: run deploys/site.py with the CA passphrase" for item in unsigned),
@@ -58,6 +70,8 @@ def authentication_failures(certificates: HostCertificates, seen: anchors.Seen) 
 
 
 class Certificates(Part):
+    """The host role that checks keystores, CA keys, key file permissions and the clock."""
+
     checks = (CERTIFICATES, CA_KEYS, KEY_FILES, CLOCKS)
 
     @property
@@ -74,12 +88,14 @@ class Certificates(Part):
         )
 
     def _certificates(self) -> list[str]:
-        found = reading(self.here.certificates)
-        unused = [f"{base}: no declared service uses it" for base in found.seen.unused]
+        plan = reading(self.here.certificates)
+        unused = [f"{base}: no declared service uses it" for base in plan.seen.unused]
         due = [
-            f"{base}: {item}" for base, item in found.decisions.items() if not item.nothing_to_do
+            f"{base}: {decision}"
+            for base, decision in plan.decisions.items()
+            if not decision.nothing_to_do
         ]
-        return authentication_failures(self.here.certificates, found.seen.stores) + due + unused
+        return authentication_failures(self.here.certificates, plan.seen.stores) + due + unused
 
     def _ca_keys(self) -> Judgement:
         own = self.here.certificates
@@ -100,9 +116,9 @@ class Certificates(Part):
         return [f"its clock is {abs(ahead):.0f} seconds {'ahead' if ahead > 0 else 'behind'}"]
 
     def _files(self) -> list[str]:
-        right = (Kind.FILE, "root", self.here.certificates.owner, MODE)
+        expected = (Kind.FILE, "root", self.here.certificates.owner, MODE)
         return [
-            f"{path} is a {item.kind.value} of {item.owner}:{item.group} with mode {item.mode}"
-            for path, item in reading(self.here.certificates).seen.files.items()
-            if (item.kind, item.owner, item.group, item.mode) != right
+            f"{path} is a {file.kind.value} of {file.owner}:{file.group} with mode {file.mode}"
+            for path, file in reading(self.here.certificates).seen.files.items()
+            if (file.kind, file.owner, file.group, file.mode) != expected
         ]

@@ -1,7 +1,7 @@
-"""Reads the passphrase that protects the authorities' keys: from a file, a command or the
-environment, never from an argument.
+"""Reads the passphrase of the CA keys from a file, a command or the environment, never from an
+argument.
 
-No error shows the passphrase, what a command printed, or a command's arguments.
+No error message includes the passphrase, a command's output, or a command's arguments.
 """
 
 from __future__ import annotations
@@ -21,9 +21,10 @@ SHORTEST = 12  # characters, for a passphrase that protects new keys
 
 
 class Passphrase(Secret):
-    """A passphrase whose text shows only where it is used.
+    """The CA passphrase, which stays hidden when it is printed or logged.
 
-    ``readings`` are the texts under which keys may lie: what was around the words counted once.
+    ``readings`` are the variants to try for decryption: earlier releases did not trim the text, so
+    older keys may be encrypted with its surrounding whitespace.
     """
 
     def __init__(self, value: str, former: str = "") -> None:
@@ -35,10 +36,11 @@ PassphraseSource, PassphraseError = Source, SecretError  # their former names
 
 
 def read(source: Source, environment: MutableMapping[str, str] = os.environ) -> Passphrase:
-    """The passphrase without what editors put around it.
+    """Read the CA passphrase from its source, and trim the whitespace and byte order mark that
+    editors add.
 
-    A variable is removed from this process's environment, so that no child inherits it; later
-    calls get the value that was seen first.
+    An environment variable is removed from this process's environment, so that no child inherits
+    it. Later calls return the remembered value.
     """
     if source.file:
         data = secret_source.from_file(Path(source.file), "passphrase")
@@ -70,14 +72,14 @@ def read(source: Source, environment: MutableMapping[str, str] = os.environ) -> 
 
 
 def is_available(source: Source, environment: MutableMapping[str, str] = os.environ) -> bool:
-    """Whether the source is there to be read. Runs no command and reads no file."""
+    """Return whether the passphrase's source is present. Runs no command and reads no file."""
     if source.file:
         return os.access(Path(source.file).expanduser(), os.R_OK)
     return bool(source.command) or source.variable in _taken or source.variable in environment
 
 
 def require_strong(passphrase: Passphrase) -> None:
-    """:raises SecretError: for a passphrase too short to protect new keys."""
+    """Raise SecretError if the passphrase is too short to protect new keys."""
     if len(passphrase.reveal()) < SHORTEST:
         raise SecretError(
             f"the CA passphrase is shorter than {SHORTEST} characters: choose a longer one, "
@@ -90,9 +92,11 @@ _taking = Lock()
 
 
 def take(variable: str, environment: MutableMapping[str, str] = os.environ) -> None:
-    """Removes the variable from this process's environment and keeps its value for `read`.
+    """Remove the passphrase variable from this process's environment, and remember its value for
+    `read`.
 
-    For runs that may never need it: no child inherits it, and the kernel no longer shows it.
+    Also for runs that may never need the passphrase: no child inherits it, and ``/proc`` no longer
+    shows it.
     """
     with _taking:
         value = environment.pop(variable, None)
@@ -102,15 +106,15 @@ def take(variable: str, environment: MutableMapping[str, str] = os.environ) -> N
 
 
 def _scrub(variable: str) -> None:
-    """Overwrites the copy that the kernel shows in ``/proc/PID/environ``.
+    """Overwrite the variable's value in the memory that ``/proc/PID/environ`` shows.
 
-    Removing a variable leaves that block as it was when the process started.
+    Unsetting a variable leaves that memory as it was when the process started.
     """
     try:
         block = Path("/proc/self/environ").read_bytes()
         start = _environment_address()
     except (OSError, ValueError):
-        return  # not Linux, or the process may not look at itself
+        return  # not Linux, or the process may not read its own /proc entry
     offset = 0
     for entry in block.split(b"\0"):
         name, _, value = entry.partition(b"=")

@@ -1,6 +1,6 @@
-"""What is to be done with a host's store, decided from what it holds and must hold.
+"""Decides the action for one keystore and its truststore from their observed and desired state.
 
-Pure, and from nothing that is kept elsewhere.
+Pure: no saved state is involved.
 """
 
 from __future__ import annotations
@@ -25,9 +25,9 @@ from strongbox.roles.tls.findings import (
     trust_findings,
 )
 
-# These leave the key and its certificate as they are.
+# These reasons need no new key or certificate.
 _KEEPS_KEY = {Reason.TRUST_MISSING, Reason.TRUST_CHANGED, Reason.LEFT_OVER}
-# With these the store cannot be used for a connection now.
+# With any of these reasons, the store cannot be used for a connection.
 _UNUSABLE = {
     Reason.MISSING,
     Reason.UNREADABLE,
@@ -40,14 +40,14 @@ _UNUSABLE = {
 
 @dataclass(frozen=True)
 class Decision:
-    """What to do for one store.
+    """The planned action for one keystore and its truststore.
 
-    ``issue``: new key, certificate and truststore.
-
-    With an authority outside, ``issue`` puts ``signed`` in place, its certificate and those up to
-    the root; a signer is asked for them first when there are none. ``request``: write a new
-    request. ``waits`` says what has to be done outside, and until then the store stays as it is;
-    with ``refused`` because what has come cannot be used.
+    :param issue: write a new key, certificate and truststore. With an external CA, install
+        ``signed``, first calling the external signer if that is empty.
+    :param signed: the externally signed certificate and its intermediates.
+    :param request: write a new CSR.
+    :param waits: the action that the operator must take; the keystore stays unchanged until then.
+    :param refused: the store waits because the external CA's response cannot be used.
     """
 
     seen: StoreObservation
@@ -61,12 +61,12 @@ class Decision:
 
     @property
     def old(self) -> x509.Certificate | None:
-        """The present certificate, None when there is none that can be read."""
+        """The certificate now in the keystore, or None if there is no readable one."""
         return None if Reason.UNREADABLE in self.reasons else self.seen.leaf
 
     @property
     def to_sign(self) -> bool:
-        """Whether a signer has to be asked before there is anything to put in place."""
+        """Whether the external signer must be called before a certificate can be installed."""
         return self.issue and self.wanted.external is not None and not self.signed
 
     @property
@@ -75,7 +75,7 @@ class Decision:
 
     @property
     def writes(self) -> bool:
-        """Whether a truststore is written, with a key or without."""
+        """Whether the truststore is written, with or without a new keystore."""
         return self.issue or self.trust_differs
 
     @property
@@ -84,17 +84,21 @@ class Decision:
 
     @property
     def remove_left_over(self) -> bool:
-        """Whether to delete the files of the other kind, after the new ones are in place."""
+        """Whether files of the other store type exist, to be deleted once the new ones are in
+        place.
+        """
         return Reason.LEFT_OVER in self.reasons
 
     @property
     def usable(self) -> bool:
-        """Whether a peer would accept the store as it is now, whatever is to be done with it."""
+        """Whether the store works for connections as it is now, regardless of the planned
+        action.
+        """
         return not self.reasons & _UNUSABLE
 
     @property
     def shut_out(self) -> bool:
-        """Whether no peer accepts its certificate any more, and there is a new one for it."""
+        """Whether peers no longer accept the store's certificate, and a new one is to be issued."""
         trusted = self.wanted.trusted
         dropped = (
             Reason.WRONG_ISSUER in self.reasons
@@ -112,6 +116,7 @@ class Decision:
 
 
 def decide(seen: StoreObservation, wanted: StoreWanted, now: datetime.datetime) -> Decision:
+    """Compare a store's observed and desired state, and return the action to take."""
     wanted = replace(wanted, spec=wanted.spec.succeeding(seen.leaf))
     findings = [*leaf_findings(seen, wanted, now), *trust_findings(seen, wanted)]
     if seen.left_over:
@@ -124,44 +129,57 @@ def decide(seen: StoreObservation, wanted: StoreWanted, now: datetime.datetime) 
 
 
 def _from_outside(decision: Decision, external: External, now: datetime.datetime) -> Decision:
-    """Takes what was signed outside when it can be used, and otherwise asks for it if needed."""
-    seen, wanted, needed = decision.seen, decision.wanted, decision.issue
+    """Adapt a decision to an external CA: install its response if usable, or else request a
+    certificate if needed.
+    """
+    observed, desired, needed = decision.seen, decision.wanted, decision.issue
     decision = replace(decision, issue=False)
     request, answer = external.request_path, external.answer_path
-    signed, fault = judged(seen, wanted, external, now)
-    comes = bool(signed) or (needed and external.at_once)
-    if comes and decision.usable and (unaware := _unaware(seen, external, signed[-1:], now)):
+    signed, problem = judged(observed, desired, external, now)
+    expects_certificate = bool(signed) or (needed and external.at_once)
+    if (
+        expects_certificate
+        and decision.usable
+        and (renewals := _unaware(observed, external, signed[-1:], now))
+    ):
         what = f"{answer} is not used yet" if signed else "no signature is requested yet"
         return replace(
             decision,
-            waits=f"{what}, as applications do not trust its root: {', '.join(unaware)}; deliver "
+            waits=f"{what}, as applications do not trust its root: {', '.join(renewals)}; deliver "
             "the renewed bundles, then run again",
         )
     if signed:
-        found = Finding(Reason.SIGNED, f"until {minute(signed[0].not_valid_after_utc)}")
+        arrival = Finding(Reason.SIGNED, f"until {minute(signed[0].not_valid_after_utc)}")
         return replace(
-            decision, findings=(*decision.findings, found), issue=True, signed=signed[:-1]
+            decision, findings=(*decision.findings, arrival), issue=True, signed=signed[:-1]
         )
     if not needed:
         return decision
-    if not seen.asked or not external.requests(seen.asked, wanted.spec):
-        fault, decision = "", replace(decision, request=True)
+    if not observed.asked or not external.requests(observed.asked, desired.spec):
+        problem, decision = "", replace(decision, request=True)
     if external.at_once:
         return replace(decision, issue=True)
-    how = f"put the certificate and any intermediate CA certificates into {answer}, then run again"
-    waits = f"{request} waits for its signature: have it signed, {how}"
-    if fault:
+    instructions = (
+        f"put the certificate and any intermediate CA certificates into {answer}, then run again"
+    )
+    waits = f"{request} waits for its signature: have it signed, {instructions}"
+    if problem:
         waits = (
-            f"{answer} is not used, as {fault}. Replace it with a certificate that matches "
+            f"{answer} is not used, as {problem}. Replace it with a certificate that matches "
             f"{request}, followed by any intermediate CA certificates, then run again"
         )
-    return replace(decision, waits=waits, refused=bool(fault))
+    return replace(decision, waits=waits, refused=bool(problem))
 
 
 def judged(
     seen: StoreObservation, wanted: StoreWanted, external: External, now: datetime.datetime
 ) -> tuple[Chain, str]:
-    """What was signed for the host's new key, up to the root, or else what is wrong with it."""
+    """Validate the external CA's response for the host's pending key, and return ``(chain,
+    problem)``.
+
+    The chain includes the root, and is empty if the response is unusable. Both are empty if no
+    response has arrived for that key.
+    """
     if not seen.asked or not external.answer:
         return (), ""
     try:
@@ -172,11 +190,11 @@ def judged(
                 (),
                 "" if in_use else "it is for another key than the one that the host generated",
             )
-        # Judged as the store that it would make.
-        then = replace(seen, keystore=True, chain=chain, key_spki_sha256=seen.asked)
-        findings = leaf_findings(then, wanted, now)
-        faults = [str(item) for item in findings if item.reason not in IN_TIME]
-        return ((), ", ".join(faults)) if faults else (external.verified(chain, now), "")
+        # Check it as if it were already installed in the keystore.
+        candidate = replace(seen, keystore=True, chain=chain, key_spki_sha256=seen.asked)
+        findings = leaf_findings(candidate, wanted, now)
+        problems = [str(item) for item in findings if item.reason not in IN_TIME]
+        return ((), ", ".join(problems)) if problems else (external.verified(chain, now), "")
     except ExternalError as error:
         return (), str(error)
 
@@ -184,13 +202,13 @@ def judged(
 def _unaware(
     seen: StoreObservation, external: External, root: Chain, now: datetime.datetime
 ) -> list[str]:
-    """Commands for applications that would refuse a certificate of that root.
+    """Return the renewal commands of the applications that do not trust the new certificate's root.
 
-    :param root: empty while nobody has signed: it will be one of those that are declared.
+    :param root: empty if nothing is signed yet, in which case any declared root may be used.
     """
     roots = {*(root or external.roots)}
     try:
-        # Then they have to trust it already.
+        # If the current certificate has that root, applications must already trust it.
         if external.verified(seen.chain, now)[-1] in roots:
             return []
     except ExternalError:
@@ -204,31 +222,32 @@ def stranger_of(
     trusted: Sequence[x509.Certificate],
     outside: bool,
 ) -> str:
-    """What shows that this cluster's authorities are others than those that are known here, or
-    have come further, as a part of a sentence; empty when nothing does.
+    """Describe how a store shows that the CA directory is another cluster's or outdated; empty if
+    it does not.
 
-    Authorities of other names in a truststore are no sign of that: they are taken out of it.
+    The result is a sentence without its subject. CAs with unrelated names in a truststore are no
+    such sign: they are simply removed.
 
-    :param trusted: whom the store has to trust, newest first.
-    :param outside: whether an authority outside issues the certificate.
+    :param trusted: the CA certificates that the store should trust, newest first.
+    :param outside: whether an external CA issues the store's certificate.
     """
     elsewhere = "which is not in the CA directory"
     issuers = (*known, *store.chain[1:])
-    if store.leaf and not outside and not any(signed_by(store.leaf, item) for item in issuers):
+    if store.leaf and not outside and not any(signed_by(store.leaf, ca) for ca in issuers):
         return f"was issued by {store.leaf.issuer.rfc4514_string()}, {elsewhere}"
-    lines = {_line(item.subject) for item in known}
-    for item in store.trusted:
-        if item not in known and _line(item.subject) in lines:
-            return f"trusts {item.subject.rfc4514_string()}, {elsewhere}"
-    # Truststores get a newer generation beside the older ones, and lose those only when they are
-    # retired: whoever trusts them again might trust a key that has leaked.
-    newer = [item in store.trusted for item in trusted]
-    for at, item in enumerate(trusted):
-        if any(newer[:at]) and not newer[at]:
-            return f"no longer trusts {item.subject.rfc4514_string()}, which is in use here"
+    ca_names = {_line(ca.subject) for ca in known}
+    for ca in store.trusted:
+        if ca not in known and _line(ca.subject) in ca_names:
+            return f"trusts {ca.subject.rfc4514_string()}, {elsewhere}"
+    # A truststore gains a new generation beside the older ones, and loses those only once they are
+    # retired. Trusting one again might mean trusting a leaked key.
+    newer = [ca in store.trusted for ca in trusted]
+    for index, ca in enumerate(trusted):
+        if any(newer[:index]) and not newer[index]:
+            return f"no longer trusts {ca.subject.rfc4514_string()}, which is in use here"
     return ""
 
 
 def _line(authority: x509.Name) -> str:
-    """The authority's name without its generation."""
+    """Return a CA's subject as text, without the generation number."""
     return re.sub(r" g\d+(?=,|$)", "", authority.rfc4514_string())

@@ -1,4 +1,4 @@
-"""What a host has, what it must have, and what is therefore to be done with each store."""
+"""Gathers the observed and desired state of a host's stores, and decides the action for each."""
 
 from __future__ import annotations
 
@@ -24,17 +24,17 @@ from strongbox.roles.tls.leaf import CLOCK_SKEW, AuthorityName
 from strongbox.roles.tls.plan import Decision, decide, stranger_of
 
 ZERO = datetime.timedelta()
-# A busy host answers seconds late.
+# Smaller clock offsets get no warning: a busy host responds seconds late.
 _TELL_CLOCK = datetime.timedelta(seconds=30)
 
 
 class CertificateError(OperatorError):
-    """An authority that cannot be used; the message says what to do."""
+    """A host's certificates cannot be deployed or rotated. The message includes the fix."""
 
 
 @dataclass(frozen=True)
 class Reading:
-    """What a host's stores hold, and what is to be done with each, by path without ending."""
+    """The observed state of a host's stores, and the decision for each, by base path."""
 
     seen: HostStores
     decisions: Mapping[str, Decision]
@@ -42,39 +42,42 @@ class Reading:
 
 @formerly("name", "certificates")
 def reading(certificates: HostCertificates) -> Reading:
-    """The host's stores as they were before the run changed any; read once, as nobody else may
-    write them."""
+    """Return the state of the host's stores before this run changed any, with the decision for
+    each.
+
+    It is computed once per run, as nothing else may write the stores.
+    """
     name = f"stores of {certificates.name}"
     return once(name, lambda: decided(certificates, found(certificates)))
 
 
 @formerly("name", "certificates")
 def found(certificates: HostCertificates) -> HostStores:
-    """The host's stores as they were before the run changed any.
+    """Return the host's keystores and truststores as they were before this run changed any.
 
-    :raises CertificateError: when its clock would not accept new certificates.
+    :raises CertificateError: if the host's clock is too far off for new certificates.
     """
     return once(f"found on {certificates.name}", lambda: _found(certificates))
 
 
 def _found(certificates: HostCertificates) -> HostStores:
     name = certificates.name
-    there = known(recall(stores_question(certificates), name), f"the keystores on {name}")
-    seen = read_stores(there)
+    report = known(recall(stores_question(certificates), name), f"the keystores on {name}")
+    observed = read_stores(report)
     ahead = datetime.timedelta(seconds=round(known(recall(CLOCK, name), f"the clock of {name}")))
     if abs(ahead) < _TELL_CLOCK:
-        return seen
-    said = (
+        return observed
+    text = (
         f"{name}: its clock is {abs(ahead)} {'ahead of' if ahead > ZERO else 'behind'} this "
         "machine's"
     )
     if abs(ahead) > CLOCK_SKEW:
         raise CertificateError(
-            f"{said}: certificates would become valid or expire at the wrong time there. Set both "
+            f"{text}: certificates would become valid or expire at the wrong time there. Set both "
             "clocks (timedatectl), then run again; nothing was changed on any host"
         )
-    logger.warning(f"{said}: keep both clocks synchronized (timedatectl)")
-    return seen
+    logger.warning(f"{text}: keep both clocks synchronized (timedatectl)")
+    return observed
 
 
 def decided(
@@ -82,19 +85,26 @@ def decided(
     seen: HostStores,
     renew_before: Mapping[AuthorityName, datetime.datetime] | None = None,
 ) -> Reading:
-    """What is to be done with a host's stores; see `wanted_stores`."""
-    wanted = wanted_stores(certificates, now(), renew_before).items()
+    """Decide the action for each of a host's stores, given their observed state.
+
+    :param renew_before: see `wanted_stores`.
+    """
+    desired = wanted_stores(certificates, now(), renew_before).items()
     return Reading(
         seen,
         {
-            base: decide(seen.stores[base], item, _moment(seen.stores[base].leaf))
-            for base, item in wanted
+            base: decide(seen.stores[base], desired_store, _moment(seen.stores[base].leaf))
+            for base, desired_store in desired
         },
     )
 
 
 def _moment(leaf: x509.Certificate | None) -> datetime.datetime:
-    """`now`, but for what a signer has signed since: some begin at that very moment."""
+    """Return the time at which to check a certificate's validity.
+
+    This is the run's `now`, unless the certificate became valid since: some external signers do not
+    backdate.
+    """
     if leaf is None:
         return now()
     return max(now(), min(leaf.not_valid_before_utc, datetime.datetime.now(datetime.UTC)))
@@ -105,26 +115,29 @@ def wanted_stores(
     now: datetime.datetime,
     renew_before: Mapping[AuthorityName, datetime.datetime] | None = None,
 ) -> dict[str, StoreWanted]:
-    """What each store must hold, from the authorities on this machine; needs no passphrase.
+    """Return the desired state of each of a host's stores, based on the CA directory. Needs no
+    passphrase.
 
-    :param renew_before: certificates issued earlier are renewed though they are not due.
+    :param renew_before: by CA, a time; certificates issued before it are renewed even if they are
+        not due.
     """
     settings = certificates.settings
     authorities = authority.load(settings.authority_dir, certificates.cluster)
-    folder, outside = authorities.folder, None
+    folder, external_ca = authorities.folder, None
     if settings.client_issuer == "external":
         issued = identities.load(folder)
-        at_once = settings.external_signer is not None
-        outside = external.load(folder, certificates.hostname, issued, now, at_once)
-    # Certificates from outside are known still when our own authority takes over again.
-    issuers = (*authorities.known(), *(() if outside else external.roots(folder, now)))
-    wanted = {}
+        has_signer = settings.external_signer is not None
+        external_ca = external.load(folder, certificates.hostname, issued, now, has_signer)
+    # Externally signed certificates must still be recognised after a switch back to the cluster's
+    # own CA.
+    issuers = (*authorities.known(), *(() if external_ca else external.roots(folder, now)))
+    desired = {}
     for base, store in certificates.stores.items():
-        spec, signs = replace(store.spec, key_type=settings.key_type), None
-        if outside and certificates.signed_outside(base):
-            signs = outside.of(base.rpartition("/")[2])
-            spec = signs.asked_for(spec)
-        wanted[base] = StoreWanted(
+        spec, exchange = replace(store.spec, key_type=settings.key_type), None
+        if external_ca and certificates.signed_outside(base):
+            exchange = external_ca.of(base.rpartition("/")[2])
+            spec = exchange.asked_for(spec)
+        desired[base] = StoreWanted(
             spec=spec,
             issuer=authorities.current(store.spec.authority, now).certificate,
             known=issuers,
@@ -133,50 +146,60 @@ def wanted_stores(
             renew_fraction=spread(settings.renew_fraction, certificates.hostname),
             successors=authorities.successors(store.spec.authority),
             renew_before=(renew_before or {}).get(store.spec.authority),
-            external=signs,
+            external=exchange,
         )
-    return wanted
+    return desired
 
 
 def _trusted(store: Store, authorities: Authorities, now: datetime.datetime) -> Chain:
-    """:raises ExternalError: when an authority outside cannot be trusted."""
+    """Return the CA certificates that a store's truststore should hold.
+
+    :raises ExternalError: if a file of external CAs is unusable, or lists one of the cluster's own
+        CAs.
+    """
     if not store.issuers:
         roots = external.roots(authorities.folder, now) if store.kafka_client else ()
         return (*authorities.trusted(store.spec.authority, now), *roots)
-    found = external.issuers(store.issuers)
-    if own := [item for item in found if item in authorities.known()]:
+    external_cas = external.issuers(store.issuers)
+    if own := [ca for ca in external_cas if ca in authorities.known()]:
         raise ExternalError(
             f"{store.issuers}: {own[0].subject.rfc4514_string()} is this cluster's own CA, whose "
             "certificates other listeners accept: remove its certificate from that file"
         )
-    # A company that is late with a new one shall not stop the renewal of everything else.
-    return tuple(item for item in found if now <= item.not_valid_after_utc) or found
+    # If all have expired, keep them: a late replacement must not block every other renewal.
+    return tuple(ca for ca in external_cas if now <= ca.not_valid_after_utc) or external_cas
 
 
 def spread(fraction: float, hostname: str) -> float:
-    """Up to a tenth less, by host: what was issued on one day is not renewed on one day."""
+    """Reduce the renewal fraction by up to a tenth, depending on the host name.
+
+    Certificates that were issued on the same day are then renewed on different days.
+    """
     share = int.from_bytes(hashlib.sha256(hostname.encode()).digest()[:4]) / 2**32
     return fraction * (1 - share / 10)
 
 
 def now() -> datetime.datetime:
-    """The time that decides what is due, the same for all hosts of a run."""
+    """Return the time by which renewals are decided, which is fixed for all hosts of a run."""
     return once("now", lambda: datetime.datetime.now(datetime.UTC))
 
 
 @formerly("name", "certificates", "among")
 def stores_due(certificates: HostCertificates) -> bool:
+    """Return whether this run writes any store of the host's Java service."""
     return any(item.writes for item in _of_service(certificates))
 
 
 @formerly("name", "certificates")
 def stores_usable(certificates: HostCertificates) -> bool:
-    """Whether the host can use its stores for connections now, before this run."""
+    """Return whether all stores of the host's Java service work for connections before this run."""
     return all(item.usable for item in _of_service(certificates))
 
 
 def _of_service(certificates: HostCertificates) -> list[Decision]:
-    """What is to be done with the stores of the process that others connect to."""
+    """Return the decisions for the stores of the host's Java service, leaving out other
+    processes.
+    """
     decisions = reading(certificates).decisions.items()
     return [item for base, item in decisions if base not in certificates.pem]
 
@@ -187,8 +210,11 @@ def strangers(
     authorities: Authorities,
     now: datetime.datetime,
 ) -> dict[str, str]:
-    """What `stranger_of` says of each store."""
-    # A root outside may have signed a host's certificate itself, before our own took over again.
+    """Return, for each store, any sign that the CA directory is another cluster's or outdated: see
+    `stranger_of`.
+    """
+    # An external root may have signed a host's certificate directly, before a switch back to the
+    # cluster's own CA.
     roots = external.roots(authorities.folder, now)
     return {
         base: stranger_of(

@@ -1,4 +1,4 @@
-"""Has an authority outside sign certificates for keys that hosts have made."""
+"""Creates CSRs for keys generated on hosts, and has an external CA sign them."""
 
 from __future__ import annotations
 
@@ -29,20 +29,28 @@ _SIGNING = RLock()
 def have_signed(
     certificates: HostCertificates, base: str, decision: Decision
 ) -> Generator[StringCommand | FunctionCommand | FileUploadCommand, None, Decision]:
-    """The decision with what the signer has signed, or with the reason why the host has to go on
-    with what it has. Nothing is kept of an answer that does not fit."""
-    seen, wanted, who = decision.seen, decision.wanted, certificates.settings.external_signer
-    outside, failed = wanted.external, unsigned()
-    assert outside is not None and who is not None
-    place, as_it_is = (certificates.name, base), replace(decision, issue=False, request=False)
-    if place in failed:  # earlier in this run
-        return as_it_is
+    """Have the external signer sign a store's CSR, yielding any host commands, and return the
+    updated decision.
+
+    If signing fails, the decision keeps the current certificate, and the reason is recorded. An
+    unusable response is not saved.
+    """
+    observed, desired, signer_settings = (
+        decision.seen,
+        decision.wanted,
+        certificates.settings.external_signer,
+    )
+    exchange, failed = desired.external, unsigned()
+    assert exchange is not None and signer_settings is not None
+    store_ref, unchanged = (certificates.name, base), replace(decision, issue=False, request=False)
+    if store_ref in failed:  # earlier in this run
+        return unchanged
     if decision.request:
-        yield from ask(base, wanted.spec, outside, not seen.asked)
-        outside = outside.of(base.rpartition("/")[2])
-        public_key = spki_sha256(x509.load_pem_x509_csr(outside.request))
-        seen = replace(seen, new_spki_sha256=public_key)
-    whose = {
+        yield from ask(base, desired.spec, exchange, not observed.asked)
+        exchange = exchange.of(base.rpartition("/")[2])
+        public_key = spki_sha256(x509.load_pem_x509_csr(exchange.request))
+        observed = replace(observed, new_spki_sha256=public_key)
+    signer_env = {
         "STRONGBOX_CLUSTER": certificates.cluster,
         "STRONGBOX_HOST": certificates.hostname,
         "STRONGBOX_STORE": base.rpartition("/")[2],
@@ -51,38 +59,40 @@ def have_signed(
         # One host at a time: some signers lock a folder.
         with _SIGNING:
             days = certificates.settings.external_days
-            sign = once(f"signer for {days} days", lambda: signer.of(who, days))
-            if away := once("signer away", list[SignerAwayError]):
-                raise away[0]
+            sign = once(f"signer for {days} days", lambda: signer.of(signer_settings, days))
+            if outages := once("signer away", list[SignerAwayError]):
+                raise outages[0]
             try:
-                outside = replace(outside, answer=sign(outside.request, whose))
+                exchange = replace(exchange, answer=sign(exchange.request, signer_env))
             except SignerAwayError as error:
-                away.append(error)
+                outages.append(error)
                 raise
-        at = datetime.datetime.now(datetime.UTC)
-        chain, fault = judged(seen, wanted, outside, at)
+        signed_at = datetime.datetime.now(datetime.UTC)
+        chain, problem = judged(observed, desired, exchange, signed_at)
         if not chain:
-            no_fault = "it is for another key" if outside.answer else "it is empty"
+            cause = "it is for another key" if exchange.answer else "it is empty"
             raise SignerError(
-                f"the signer's response is not used, as {fault or no_fault}. The signer is set "
+                f"the signer's response is not used, as {problem or cause}. The signer is set "
                 "in tls_external_signer; see `strongbox help external-ca` for what it must return"
             )
-        outside = external.write_answer(outside, chain)
-        if note := shorter_lifetime(chain[0], wanted):
+        exchange = external.write_answer(exchange, chain)
+        if note := shorter_lifetime(chain[0], desired):
             host.log(f"{base}: {note}")
-        return decide(seen, replace(wanted, external=outside), at)
+        return decide(observed, replace(desired, external=exchange), signed_at)
     except SignerError as error:
-        failed[place] = f"nothing new was signed: {error}"
+        failed[store_ref] = f"nothing new was signed: {error}"
         if not (decision.usable and decision.old):
-            return replace(as_it_is, waits=failed[place])
+            return replace(unchanged, waits=failed[store_ref])
         end = f"{decision.old.not_valid_after_utc:%Y-%m-%d %H:%M} UTC"
-        failed[place] += f"; the current certificate expires on {end}"
-        host.log(f"{base}: {failed[place]}")
-        return as_it_is
+        failed[store_ref] += f"; the current certificate expires on {end}"
+        host.log(f"{base}: {failed[store_ref]}")
+        return unchanged
 
 
 def shorter_lifetime(leaf: x509.Certificate, wanted: StoreWanted) -> str:
-    """Say so if the external CA has signed for less time than tls_leaf_days."""
+    """Return a notice if the external CA signed for less time than tls_leaf_days; otherwise an
+    empty string.
+    """
     end, day = leaf.not_valid_after_utc, datetime.timedelta(days=1)
     lifetime = end - leaf.not_valid_before_utc
     if lifetime + day / 2 > wanted.lifetime:
@@ -95,7 +105,9 @@ def shorter_lifetime(leaf: x509.Certificate, wanted: StoreWanted) -> str:
 
 
 def ask(base: str, spec: LeafSpec, outside: External, make_key: bool) -> Commands:
-    """Writes a request to the operator's machine, for the host's new key."""
+    """Have the host create a CSR, generating a new key first if *make_key*, and save it on the
+    operator's machine.
+    """
     if make_key:
         path = stores.new_key(base)
         key, new = QuoteString(path), QuoteString(f"{path}.strongbox-new")
@@ -104,7 +116,7 @@ def ask(base: str, spec: LeafSpec, outside: External, make_key: bool) -> Command
             _GENERATE[spec.key_type], "-out", new, "&& sync", new, "&& mv -fT", new, key,
         )  # fmt: skip
     else:
-        yield StringCommand(":")  # nothing changes on the host, but a request is written here
+        yield StringCommand(":")  # the host is unchanged, but a CSR is saved locally
     request = known(host.get_fact(SigningRequest, base=base, spec=spec), f"the CSR for {base}")
     try:
         external.write_request(outside, request)
@@ -122,18 +134,23 @@ _GENERATE = {
 
 
 def unsigned() -> dict[tuple[str, str], str]:
-    """Why a signer has not signed in this run, by host and store."""
+    """Return this run's mutable record of the external signer's failures, by host and store."""
     return once("unsigned", dict)
 
 
 @operation()
 def all_are_signed(certificates: HostCertificates) -> Commands:
+    """Fail the run if the external signer did not sign one of the host's CSRs.
+
+    Otherwise an unattended run from a timer would hide the failure.
     """
-    Ends the run when a signer has not signed: only so does whoever runs it from a timer hear of it.
-    """
-    missing = {base: why for (name, base), why in unsigned().items() if name == certificates.name}
+    missing = {
+        base: reason for (name, base), reason in unsigned().items() if name == certificates.name
+    }
     if state.is_executing and missing:
-        why = "; ".join(f"{base.rpartition('/')[2]}: {why}" for base, why in missing.items())
-        yield FunctionCommand(stop_run, (why,), {})
+        reason = "; ".join(
+            f"{base.rpartition('/')[2]}: {reason}" for base, reason in missing.items()
+        )
+        yield FunctionCommand(stop_run, (reason,), {})
     else:
         host.noop("every certificate was signed")

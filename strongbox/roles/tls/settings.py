@@ -1,4 +1,4 @@
-"""Settings of the tls role: the authorities' place and passphrase, lifetimes, kinds of stores."""
+"""Settings of the tls role: the CA directory and its passphrase, lifetimes, and store types."""
 
 from __future__ import annotations
 
@@ -31,7 +31,9 @@ _OLD_STORES = {"jks": "JKS protects keys with a weak, proprietary scheme"}
 
 
 def _refusing(reasons: Mapping[str, str], choices: type[StrEnum]) -> BeforeValidator:
-    """Says why a value that others accept is none of the choices here."""
+    """Return a validator that rejects the values in *reasons*, explaining why and listing the valid
+    choices.
+    """
 
     def check(value: object) -> object:
         text = str(value).lower()
@@ -74,7 +76,9 @@ def _variable(value: str | None) -> str | None:
 
 
 class ExternalSigner(Settings):
-    """Who signs for an authority outside in the same run: a command, or Vault's PKI."""
+    """Settings for having an external CA sign CSRs during a run, through a command or Vault's PKI
+    engine.
+    """
 
     command: Annotated[tuple[str, ...], BeforeValidator(command_words)] = Field(
         default=(),
@@ -104,6 +108,7 @@ class ExternalSigner(Settings):
 
     @model_validator(mode="after")
     def _fits(self) -> Self:
+        """Validate that either a command or Vault is selected, with the fields that it needs."""
         if bool(self.command) == bool(self.vault):
             raise ValueError(
                 "set either 'command' or 'vault', but not both: a program that signs CSRs, or the "
@@ -217,6 +222,9 @@ class TlsSettings(RoleSettings):
 
     @model_validator(mode="after")
     def _agree(self) -> Self:
+        """Reject several passphrase sources, leaves that outlive their CA, and shared key service
+        logins.
+        """
         sources = [
             f"tls_{field}"
             for field in ("passphrase_file", "passphrase_command", "passphrase_env")
@@ -236,7 +244,7 @@ class TlsSettings(RoleSettings):
         return self
 
     def signed_outside(self, authority: AuthorityName) -> bool:
-        """Whether hosts get their certificates of that authority from outside."""
+        """Return whether an external CA issues host certificates in place of the named CA."""
         return authority is AuthorityName.CLIENTS and self.client_issuer == "external"
 
     @property
@@ -246,7 +254,9 @@ class TlsSettings(RoleSettings):
 
     @property
     def external_days(self) -> int | None:
-        """The lifetime to request from a signer: tls_leaf_days if it is set, else the CA's own."""
+        """The lifetime to request from an external signer: tls_leaf_days if it is set, else None
+        for the CA's default.
+        """
         return self.leaf_days if "leaf_days" in self.model_fields_set else None
 
     @property
@@ -270,17 +280,21 @@ _CLUSTER_WIDE = (
 
 
 def problems(hosts: Mapping[str, TlsSettings], hostnames: Mapping[str, str]) -> list[str]:
-    """What cannot work across hosts; *hostnames* gives the name in each host's certificates."""
-    found = []
+    """Return the errors across hosts: cluster-wide TLS settings that differ, and host names too
+    long for a certificate.
+
+    :param hostnames: the name in each host's certificates.
+    """
+    errors = []
     for field, who in disagreements(hosts, _CLUSTER_WIDE).items():
         key = "tls_passphrase_*" if field == "passphrase_source" else TlsSettings.current_key(field)
-        found.append(
+        errors.append(
             f"{key} differs between {who}: set it once for the whole cluster, in group_data/all.py"
         )
-    found += [
+    errors += [
         f"{host}: host name {hostnames[host]!r} is longer than {COMMON_NAME_LIMIT} characters, "
         "the most that a certificate's subject can hold: set a shorter common_hostname"
         for host in hosts
         if len(hostnames.get(host, "")) > COMMON_NAME_LIMIT
     ]
-    return found
+    return errors

@@ -1,6 +1,6 @@
-"""Asks an authority outside to sign at once: a command of the company's, or Vault's PKI.
+"""Has an external CA sign a CSR during a run, through a command or Vault's PKI engine.
 
-What comes back is judged by `plan.judged` before anything is kept of it.
+`plan.judged` validates the response before it is saved.
 """
 
 from __future__ import annotations
@@ -27,24 +27,24 @@ Sign = Callable[[bytes, Mapping[str, str]], bytes]
 """Given a request, and whose it is as variables for a command, returns the answer."""
 
 _SETTING = "tls_external_signer"
-_LONGEST = 1024 * 1024  # bytes; no chain has that many
+_LONGEST = 1024 * 1024  # bytes; more than any chain
 _WORDS = 300  # characters of a reason
-_KILLED_S = 5  # for what was killed to be gone
+_KILLED_S = 5  # time for a killed command to exit
 
 
 class SignerError(OperatorError):
-    """Why nothing was signed, in one line."""
+    """The external signer did not sign a CSR. The message is one line with the reason."""
 
 
 class SignerAwayError(SignerError):
-    """It cannot be asked for any other certificate either."""
+    """The external signer is unavailable, so other CSRs would fail too."""
 
 
 def of(settings: ExternalSigner, days: int | None = None) -> Sign:
-    """Return the function that has a CSR signed.
+    """Return a function that has the external CA sign a CSR.
 
     :param days: the lifetime to request from Vault, in place of its role's default.
-    :raises SignerError: when what it needs to ask cannot be read.
+    :raises SignerError: if the file with Vault's CA certificates cannot be read.
     """
     if settings.command:
         return partial(_by_command, settings.command, settings.timeout_s)
@@ -61,23 +61,24 @@ def of(settings: ExternalSigner, days: int | None = None) -> Sign:
 def _by_command(
     command: tuple[str, ...], timeout_s: int, request: bytes, whose: Mapping[str, str]
 ) -> bytes:
-    # Arguments may be secret. Files, unlike pipes, are not held open by what a command leaves
-    # behind, and cannot be full.
-    said = f"{command[0]!r}"
+    # Messages name only the program, as arguments may be secret. Temporary files are used because a
+    # pipe can fill up, or be held open by a process that the command leaves behind.
+    program = f"{command[0]!r}"
     try:
-        with TemporaryFile() as asked, TemporaryFile() as answer, TemporaryFile() as errors:
-            asked.write(request)
-            asked.seek(0)
-            # In a session of its own it has no terminal on which it could ask, and ends as a whole.
+        with TemporaryFile() as csr_file, TemporaryFile() as output, TemporaryFile() as errors:
+            csr_file.write(request)
+            csr_file.seek(0)
+            # In its own session the command has no terminal to prompt on, and can be killed as a
+            # group.
             process = subprocess.Popen(
-                command, stdin=asked, stdout=answer, stderr=errors, env={**os.environ, **whose},
+                command, stdin=csr_file, stdout=output, stderr=errors, env={**os.environ, **whose},
                 start_new_session=True,
             )  # fmt: skip
             try:
                 code = process.wait(timeout_s)
             except subprocess.TimeoutExpired:
                 raise SignerError(
-                    f"the signer command {said} timed out after {timeout_s} s: check that it "
+                    f"the signer command {program} timed out after {timeout_s} s: check that it "
                     f"reaches the CA and does not prompt for input, or raise {_SETTING}.timeout_s"
                 ) from None
             finally:
@@ -85,20 +86,23 @@ def _by_command(
                     _end(process)
             if code:
                 raise SignerError(
-                    f"the signer command {said} failed with exit code {code}: "
+                    f"the signer command {program} failed with exit code {code}: "
                     f"{_last_words(errors)} (to see its full output, run {_SETTING}.command by "
                     "hand with a CSR on standard input)"
                 )
-            return _read(answer)
+            return _read(output)
     except (OSError, ValueError) as error:
         reason = getattr(error, "strerror", None) or "cannot be run"
         raise SignerError(
-            f"{said}: {reason}: set {_SETTING}.command to an executable on this machine"
+            f"{program}: {reason}: set {_SETTING}.command to an executable on this machine"
         ) from None
 
 
 def _end(process: subprocess.Popen[bytes]) -> None:
-    """What another user runs, as with sudo, may go on: nobody waits for it."""
+    """Kill the signer command's process group.
+
+    Processes of another user, as with sudo, may survive, and are not waited for.
+    """
     with suppress(OSError, subprocess.TimeoutExpired):
         os.killpg(process.pid, signal.SIGKILL)
         process.wait(_KILLED_S)
@@ -110,10 +114,12 @@ def _read(file: IO[bytes]) -> bytes:
 
 
 def _last_words(errors: IO[bytes]) -> str:
-    """The last line, without secrets."""
+    """Return the last non-empty line of a command's standard error, shortened and with secrets
+    masked.
+    """
     lines = mask(_read(errors)).decode(errors="replace").split("\n")
-    said = next(filter(None, map(str.strip, reversed(lines))), "it gave no reason")
-    return said[:_WORDS]
+    last_line = next(filter(None, map(str.strip, reversed(lines))), "it gave no reason")
+    return last_line[:_WORDS]
 
 
 def _login(settings: ExternalSigner) -> str | vault.AppRole:
@@ -129,7 +135,7 @@ def _by_vault(
 ) -> bytes:
     body = {"csr": request.decode(), "format": "pem"} | ({"ttl": f"{days * 24}h"} if days else {})
     try:
-        found = server.ask(path, body)
+        response = server.ask(path, body)
     except vault.VaultError as refusal:
         if days and "beyond the expiration of the CA" in refusal.text:
             return _by_vault(server, path, None, request, whose)
@@ -148,8 +154,8 @@ def _by_vault(
         ) from None
     except CustodyError as error:
         raise SignerAwayError(str(error)) from None
-    above = found.get("ca_chain") or [found.get("issuing_ca", "")]
-    return "\n".join(map(str, [found.get("certificate", ""), *above])).encode()
+    ca_chain = response.get("ca_chain") or [response.get("issuing_ca", "")]
+    return "\n".join(map(str, [response.get("certificate", ""), *ca_chain])).encode()
 
 
 def _why_refused(refusal: vault.VaultError) -> str:
@@ -162,6 +168,8 @@ def _why_refused(refusal: vault.VaultError) -> str:
 
 
 def _vault_words(text: str) -> str:
-    """Return Vault's reason on one line. It is about the CSR, in which nothing is secret."""
-    words = re.sub(r"(?:\\[nt]|\s)+", " ", text.strip("[]'\""))
-    return mask(words.strip().encode()).decode()[:_WORDS]
+    """Return Vault's error text on one line. It is safe to show, as it concerns the CSR, which has
+    no secret.
+    """
+    line = re.sub(r"(?:\\[nt]|\s)+", " ", text.strip("[]'\""))
+    return mask(line.strip().encode()).decode()[:_WORDS]

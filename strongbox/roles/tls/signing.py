@@ -1,7 +1,7 @@
-"""Signs the CA directory during a deploy, and records on each host that it is signed.
+"""Signs the CA directory during a deploy, and leaves a marker on each host that it is signed.
 
-The record makes the removal of a manifest detectable: without it, such a directory would look like
-one of an earlier release, and be adopted again.
+The marker makes the removal of a manifest detectable: without it, such a directory would look like
+one of an earlier release, and be signed again on trust.
 """
 
 from __future__ import annotations
@@ -26,7 +26,10 @@ _RECORD = b"The CA directory of this cluster is signed. strongbox refuses an uns
 
 
 def sign_ca_directory(certificates: HostCertificates) -> None:
-    """Adopt an unsigned directory if the run can. Call on every host, after `refuse_strangers`."""
+    """Sign an unsigned CA directory if this run can, and mark that on the host.
+
+    Call on every host, after `refuse_strangers`.
+    """
     signed_ca_directory(
         name="TLS: signed CA directory",
         certificates=certificates,
@@ -39,11 +42,11 @@ def sign_ca_directory(certificates: HostCertificates) -> None:
 def signed_ca_directory(
     certificates: HostCertificates, manifests: Sequence[Manifest], recorded: bool
 ) -> Commands:
-    """
-    Signs the manifests that are due, once for all hosts, then records that on the host.
+    """Sign the missing and outdated manifests, once for all hosts, then write the marker file on
+    this host.
 
     + manifests: as they were when the hosts were compared with the directory
-    + recorded: whether the host has the record already
+    + recorded: whether the host already has the marker
     """
     signed = once(
         f"CA directory signed, executing: {state.is_executing}",
@@ -64,7 +67,8 @@ def _manifests(certificates: HostCertificates) -> list[Manifest]:
 
 
 def _adopt(certificates: HostCertificates, manifests: Sequence[Manifest]) -> bool:
-    """Write the missing manifests, or only log them while planning. Return whether none is left.
+    """Write the missing manifests, or only log them while planning. Return whether all CAs then
+    have one.
 
     A failure is only a warning, as a run that issues nothing does not depend on the passphrase.
     """
@@ -84,18 +88,24 @@ def _adopt(certificates: HostCertificates, manifests: Sequence[Manifest]) -> boo
         except OperatorError as error:
             logger.warning(f"{item.path} was not created: {error}")
             return False
-        what = "was signed (commit it)" if state.is_executing else "will be signed"
-        logger.warning(f"{item.path} {what}, taking on trust: {'; '.join(item.unsigned(entries))}")
+        status = "was signed (commit it)" if state.is_executing else "will be signed"
+        logger.warning(
+            f"{item.path} {status}, taking on trust: {'; '.join(item.unsigned(entries))}"
+        )
     return True
 
 
 def sign_retirements(certificates: HostCertificates) -> None:
-    """Sign manifests again that list a retired generation as trusted, if the run can."""
+    """Update the manifests that still list a retired CA generation as trusted, if the CA keys are
+    available.
+    """
     if not authority.can_open_keys(certificates.settings):
         return
-    for item in _manifests(certificates):
-        if item.lists_retired_as_trusted:
+    for ca_manifest in _manifests(certificates):
+        if ca_manifest.lists_retired_as_trusted:
             try:
-                manifest.update(item.authorities, item.name, keyring(certificates.settings), now())
+                manifest.update(
+                    ca_manifest.authorities, ca_manifest.name, keyring(certificates.settings), now()
+                )
             except OperatorError as error:
-                logger.warning(f"{item.path} still lists a retired CA as trusted: {error}")
+                logger.warning(f"{ca_manifest.path} still lists a retired CA as trusted: {error}")

@@ -26,6 +26,8 @@ _PREFIX = b"strongbox signed statement 1\n"
 
 @dataclass(frozen=True)
 class Statement:
+    """A type label and a set of text entries, with the CA signatures over them."""
+
     type: str
     entries: frozenset[str]
     signatures: tuple[bytes, ...] = ()

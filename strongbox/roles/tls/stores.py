@@ -1,8 +1,9 @@
-"""Key and trust stores in the two formats that Java, OpenSSL and librdkafka read.
+"""Encodes and parses keystores and truststores in PEM and PKCS#12, for Java, OpenSSL and
+librdkafka.
 
 PEM stores have no password. PKCS#12 stores use PBES2 with AES-256, and their key has the store's
-password, as ZooKeeper can't be given two. A PKCS#12 file of plain certificates is an empty
-truststore to Java; these carry the attribute that makes each one a trusted entry.
+password, as ZooKeeper accepts only one. Java sees a PKCS#12 file of plain certificates as an empty
+truststore, so each certificate carries the attribute that makes it a trusted entry.
 """
 
 from __future__ import annotations
@@ -29,10 +30,10 @@ from strongbox.roles.tls.keys import to_pem
 from strongbox.roles.tls.leaf import Leaf, common_name
 
 ALIAS = "strongbox"
-# Passwords are 192 random bits, so guessing is hopeless without many rounds; Java reads a store
-# each time a certificate is renewed.
+# Few rounds suffice, as passwords have 192 random bits, and Java reads a store again at each
+# renewal.
 _ROUNDS = 10_000
-# Not a secret: what it closes are certificates.
+# The password of a truststore in transit. Not a secret: it protects only public certificates.
 _ON_THE_WAY = "public certificates"
 
 
@@ -42,25 +43,33 @@ class StoreType(StrEnum):
 
 
 class StoreError(Exception):
-    """A store that cannot be read; one line without its content."""
+    """A keystore or truststore cannot be read. The message is one line, without the store's
+    content.
+    """
 
 
 def new_password() -> str:
-    """32 characters of base64url: 192 random bits, safe in properties files and on any stdin."""
+    """Return 192 random bits as 32 characters of base64url, which are safe in properties files and
+    on stdin.
+    """
     return secrets.token_urlsafe(24)
 
 
 def truststore(store_type: StoreType, trusted: Sequence[x509.Certificate]) -> bytes:
-    """What travels to a host: with PKCS#12 `trust_command` makes the truststore of it."""
+    """Encode a truststore for upload to a host. For PKCS#12, `trust_command` then sets the host's
+    password.
+    """
     if store_type is StoreType.PEM:
         return pem_truststore(trusted)
     return pkcs12_truststore(trusted, _ON_THE_WAY)
 
 
 def trust_command(java: str, password_file: str, source: str, target: str) -> list[str]:
-    """Gives a PKCS#12 truststore the password that is on the host, and stays there.
+    """Return the keytool command that copies an uploaded PKCS#12 truststore under the host's store
+    password.
 
-    Processes that run keep the password with which they started, so it never changes.
+    That password stays on the host. It never changes, as running processes keep the one that they
+    started with.
     """
     return [
         str(PurePosixPath(java).with_name("keytool")), "-importkeystore", "-noprompt",
@@ -70,7 +79,9 @@ def trust_command(java: str, password_file: str, source: str, target: str) -> li
 
 
 def key_command(password_file: str, pem: str, target: str) -> list[str]:
-    """Makes a PKCS#12 key store of a PEM one, with the password that is on the host."""
+    """Return the openssl command that converts a PEM keystore to PKCS#12 with the host's store
+    password.
+    """
     return [
         "openssl", "pkcs12", "-export", "-in", pem, "-name", ALIAS, "-out", target,
         "-passout", f"file:{password_file}", "-iter", str(_ROUNDS),
@@ -79,12 +90,13 @@ def key_command(password_file: str, pem: str, target: str) -> list[str]:
 
 
 def new_key(base: str) -> str:
-    """Where a host keeps the key for which an authority outside was asked to sign."""
+    """Return the path on the host of a store's key that awaits an external CA's certificate."""
     return f"{base}-new.key"
 
 
 def certified_command(password_file: str, key: str, chain: str, target: str) -> list[str]:
-    """Makes a key store of a key that never leaves the host, and of the certificates for it.
+    """Return the command that builds a keystore from a key generated on the host and its signed
+    chain.
 
     :param password_file: empty for a PEM store.
     """
@@ -94,7 +106,7 @@ def certified_command(password_file: str, key: str, chain: str, target: str) -> 
 
 
 def pem_keystore(leaf: Leaf) -> bytes:
-    """The key (PKCS#8) and its certificate, in one file."""
+    """Encode a private key (PKCS#8) and its certificate as one PEM file."""
     return to_pem(leaf.key) + pem_truststore([leaf.certificate])
 
 
@@ -133,7 +145,7 @@ def _alias(certificate: x509.Certificate) -> str:
 
 
 def fingerprint(certificate: x509.Certificate) -> str:
-    """SHA-256 of the DER, lower-case hex."""
+    """Return the SHA-256 digest of the certificate's DER encoding, in lower-case hex."""
     return hashlib.sha256(certificate.public_bytes(Encoding.DER)).hexdigest()
 
 
@@ -142,7 +154,9 @@ def fingerprints(certificates: Iterable[x509.Certificate]) -> frozenset[str]:
 
 
 def read_pem(data: bytes) -> tuple[x509.Certificate, ...]:
-    """The certificates of a PEM file in order; a private key among them is not looked at."""
+    """Return the certificates in PEM data in order, ignoring any private key. Raise StoreError if
+    none is readable.
+    """
     try:
         _, begin, rest = decode(data, "replace").partition("-----BEGIN CERTIFICATE-----")
         if begin:
@@ -161,7 +175,7 @@ def read_delivered(data: bytes) -> tuple[x509.Certificate, ...]:
 
 
 def read_pkcs12(data: bytes, password: str) -> tuple[x509.Certificate, ...]:
-    """The certificates of a PKCS#12 store, the key's own first."""
+    """Return the certificates in a PKCS#12 store, the private key's certificate first."""
     if "\0" in password:  # cryptography panics on it
         raise StoreError("cannot have a password with a NUL character")
     try:
@@ -174,7 +188,7 @@ def read_pkcs12(data: bytes, password: str) -> tuple[x509.Certificate, ...]:
 
 @dataclass(frozen=True)
 class StorePaths:
-    """Where the files of a store lie; ``password`` only for PKCS#12."""
+    """The paths of a store's files. ``password`` is set only for PKCS#12."""
 
     keystore: str
     truststore: str
@@ -185,7 +199,9 @@ class StorePaths:
 
 
 def paths(base: str, store_type: StoreType) -> StorePaths:
-    """For *base* ``…/tls/internal``: ``internal.pem``, ``internal-trust.pem`` and so on."""
+    """Return a store's file paths: the *base* ``…/internal`` gives ``internal.pem``,
+    ``internal-trust.pem`` and so on.
+    """
     if store_type is StoreType.PEM:
         return StorePaths(f"{base}.pem", f"{base}-trust.pem")
     return StorePaths(f"{base}.p12", f"{base}-trust.p12", f"{base}.password")

@@ -16,7 +16,9 @@ _PEM = re.compile(rb"-----BEGIN PUBLIC KEY-----[^-]+-----END PUBLIC KEY-----\n?"
 
 
 class SigningKeyError(OperatorError):
-    """A key or a record that cannot be used; one line with the remedy."""
+    """A writer's signing key, or the record of it, cannot be used. The message is one line with the
+    fix.
+    """
 
 
 def path_of(folder: Path, writer: str) -> Path:
@@ -24,22 +26,22 @@ def path_of(folder: Path, writer: str) -> Path:
 
 
 def writers(folder: Path) -> list[str]:
-    """Return the names of the writers that have a file in the folder."""
+    """Return the names of the message writers that have a public key file in the folder."""
     return sorted(path.stem.removeprefix("writer-") for path in folder.glob("writer-*.pem"))
 
 
 def load(folder: Path, writer: str) -> list[ec.EllipticCurvePublicKey]:
-    """Return the writer's keys, newest first, without authenticating them."""
+    """Return a message writer's public signing keys, newest first, without authenticating them."""
     path = path_of(folder, writer)
     if not path.exists():
         return []
     try:
         data = decode(path.read_bytes()).encode()
-        found = [load_pem_public_key(item) for item in _PEM.findall(data)]
+        parsed = [load_pem_public_key(item) for item in _PEM.findall(data)]
     except (OSError, ValueError):
-        found = []
-    keys = [key for key in found if isinstance(key, ec.EllipticCurvePublicKey)]
-    if not keys or len(keys) < len(found) or _PEM.sub(b"", data).strip():
+        parsed = []
+    keys = [key for key in parsed if isinstance(key, ec.EllipticCurvePublicKey)]
+    if not keys or len(keys) < len(parsed) or _PEM.sub(b"", data).strip():
         raise SigningKeyError(
             f"{path} is damaged: restore it from a backup (it holds the public signing keys of "
             f"the producer {writer})"
@@ -48,6 +50,8 @@ def load(folder: Path, writer: str) -> list[ec.EllipticCurvePublicKey]:
 
 
 def as_text(key: ec.EllipticCurvePublicKey) -> str:
-    """Return the key as the library setting ``strongbox.writers`` has it."""
+    """Encode a public key as base64 DER, the form used in the library setting
+    ``strongbox.writers``.
+    """
     der = key.public_bytes(Encoding.DER, PublicFormat.SubjectPublicKeyInfo)
     return base64.b64encode(der).decode()

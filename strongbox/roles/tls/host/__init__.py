@@ -1,0 +1,1 @@
+"""Code of the tls role that runs on hosts."""

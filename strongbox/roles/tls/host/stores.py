@@ -1,4 +1,4 @@
-"""The key and trust stores of a host. No private key leaves it, and no password."""
+"""Reads the keystores and truststores on a host. No private key or password leaves the host."""
 
 from __future__ import annotations
 
@@ -16,10 +16,11 @@ CA_SIGNED = "ca-signed"
 
 @dataclass(frozen=True)
 class AskedStore:
-    """
-    :param password: path of it; empty with PEM.
-    :param new_key: path of the key for which an authority outside was asked to sign.
-    :param others: paths that a store of the other kind would have.
+    """The paths of the files to inspect for one store.
+
+    :param password: the password file; empty for PEM.
+    :param new_key: the key generated for a CSR to an external CA.
+    :param others: the paths that the store would have with the other store type.
     """
 
     keystore: str
@@ -31,11 +32,12 @@ class AskedStore:
 
 @dataclass(frozen=True)
 class StoreThere:
-    """Certificates and public keys in PEM; empty when there are none, or they cannot be read.
+    """A host's report on one store: certificates and public keys in PEM, empty if missing or
+    unreadable.
 
-    :param key: public half of the key store's.
-    :param new_key: the same of the one that waits for its certificate.
-    :param ca_signed: whether its folder has `CA_SIGNED`.
+    :param key: the public key of the keystore's private key.
+    :param new_key: the public key of the key that awaits an external CA's certificate.
+    :param ca_signed: whether the store's folder has the `CA_SIGNED` marker.
     """
 
     keystore: bool = False
@@ -50,10 +52,11 @@ class StoreThere:
 
 @dataclass(frozen=True)
 class StoresThere:
-    """
-    :param stores: by their base paths.
-    :param files: owner and mode of each that is there.
-    :param all: base paths of all that have a truststore in the same folders.
+    """A host's report on all its keystores and truststores.
+
+    :param stores: the report on each requested store, by base path.
+    :param files: the owner and mode of each of their files that exists.
+    :param all: the base paths of all stores that have a truststore in the same folders.
     """
 
     stores: dict[str, StoreThere]
@@ -62,17 +65,23 @@ class StoresThere:
 
 
 def stores(asked: dict[str, dict[str, Any]]) -> StoresThere:
-    """:param asked: `AskedStore` by the base path."""
-    wanted = {base: AskedStore(**item) for base, item in asked.items()}
+    """Report the certificates, public keys and file permissions of the requested stores.
+
+    :param asked: the fields of an `AskedStore` for each base path.
+    """
+    queries = {base: AskedStore(**item) for base, item in asked.items()}
     paths = [
-        path for it in wanted.values() for path in (it.keystore, it.truststore, it.password) if path
+        path
+        for query in queries.values()
+        for path in (query.keystore, query.truststore, query.password)
+        if path
     ]
-    found = {path: replace(path_state(path), sha256="") for path in paths}
-    folders = sorted({base.rpartition("/")[0] for base in wanted})
+    states = {path: replace(path_state(path), sha256="") for path in paths}
+    folders = sorted({base.rpartition("/")[0] for base in queries})
     return StoresThere(
-        {base: store(item) for base, item in wanted.items()},
-        {path: state for path, state in found.items() if state.kind is not Kind.ABSENT},
-        # Spelt as in the bases, so that they can be compared with these.
+        {base: store(item) for base, item in queries.items()},
+        {path: state for path, state in states.items() if state.kind is not Kind.ABSENT},
+        # Built from the folders as they were given, so that they compare equal to the base paths.
         sorted(
             f"{folder}/{path.name.rpartition('-trust.')[0]}"
             for folder in folders
@@ -97,7 +106,10 @@ def store(asked: AskedStore) -> StoreThere:
 
 
 def content(path: str, password: str) -> bytes:
-    """In PEM; nothing where there is no file, or one that its password does not open."""
+    """Return a store file's contents as PEM; empty if the file is missing or its password is wrong.
+
+    :param password: path of the PKCS#12 password file; empty for a PEM file.
+    """
     if not Path(path).is_file():
         return b""
     if password:
@@ -106,14 +118,17 @@ def content(path: str, password: str) -> bytes:
 
 
 def certificates(pem: bytes) -> str:
-    """All that certificates have, a half one too, which spoils the store for Java; and no key."""
-    kept, is_one = [], False
+    """Return only the certificate blocks of PEM data, never a key.
+
+    A truncated block is kept too, because it makes the store unusable for Java.
+    """
+    lines, in_certificate = [], False
     for line in pem.decode("ascii", "replace").splitlines(keepends=True):
         if "-BEGIN " in line:
-            is_one = "-BEGIN CERTIFICATE-" in line
-        kept += [line] * is_one
-        is_one = is_one and "-END " not in line
-    return "".join(kept)
+            in_certificate = "-BEGIN CERTIFICATE-" in line
+        lines += [line] * in_certificate
+        in_certificate = in_certificate and "-END " not in line
+    return "".join(lines)
 
 
 def public(pem: bytes) -> str:
@@ -121,9 +136,9 @@ def public(pem: bytes) -> str:
 
 
 def openssl(*words: str, given: bytes = b"") -> bytes:
-    """What it prints; nothing when it fails."""
-    done = subprocess.run(
+    """Run openssl and return its standard output; empty if it fails."""
+    result = subprocess.run(
         ["openssl", *words], input=given, stdout=subprocess.PIPE, stderr=subprocess.DEVNULL,
         check=False, timeout=30,
     )  # fmt: skip
-    return b"" if done.returncode else done.stdout
+    return b"" if result.returncode else result.stdout

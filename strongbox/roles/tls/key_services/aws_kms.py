@@ -1,4 +1,7 @@
-"""CA keys in AWS KMS. A key's name is its alias, which resolves only in the caller's account."""
+"""Key service that keeps CA keys in AWS KMS.
+
+A key's name is its alias, which resolves only in the caller's account.
+"""
 
 from __future__ import annotations
 
@@ -41,20 +44,22 @@ _STATES = {
 
 
 class AwsKms:
+    """The `KeyService` that creates CA keys in AWS KMS and signs with them."""
+
     has_one_role = False
 
     def __init__(self, settings: KeyServiceSettings) -> None:
         self._region, self._endpoint = settings.aws_kms, settings.endpoint
-        self._new_until: dict[str, float] = {}  # by name
+        self._new_until: dict[str, float] = {}  # by key name: until when to retry
 
     def __str__(self) -> str:
         return f"AWS KMS in {self._region}"
 
     def find(self, name: str) -> KeyInfo | None:
-        found = self._ask("describe_key", name, KeyId=f"alias/{name}")
-        if found is None:
+        response = self._ask("describe_key", name, KeyId=f"alias/{name}")
+        if response is None:
             return None
-        key = found["KeyMetadata"]
+        key = response["KeyMetadata"]
         exposure = ("was imported",) if key.get("Origin") == "EXTERNAL" else ()
         unusable = _STATES.get(key.get("KeyState"), "")
         if unusable or key.get("KeyUsage") != "SIGN_VERIFY":
@@ -70,9 +75,11 @@ class AwsKms:
             if not page.get("Truncated"):
                 break
             request = {"Marker": page["NextMarker"]}
-        own = {name: self.find(name) for name in aliases if name.startswith(prefix)}
+        infos = {name: self.find(name) for name in aliases if name.startswith(prefix)}
         return [
-            name for name, it in own.items() if it and it.unusable != _STATES["PendingDeletion"]
+            name
+            for name, info in infos.items()
+            if info and info.unusable != _STATES["PendingDeletion"]
         ]
 
     def create(self, name: str, key_type: KeyType) -> None:
@@ -91,14 +98,14 @@ class AwsKms:
 
     def sign(self, name: str, data: bytes, is_rsa: bool) -> bytes:
         fits = len(data) <= _LONGEST_MESSAGE
-        found = self._ask(
+        response = self._ask(
             "sign", name, KeyId=f"alias/{name}", MessageType="RAW" if fits else "DIGEST",
             Message=data if fits else hashlib.sha256(data).digest(),
             SigningAlgorithm="RSASSA_PKCS1_V1_5_SHA_256" if is_rsa else "ECDSA_SHA_256",
         )  # fmt: skip
-        if found is None:
+        if response is None:
             raise missing(self, name)
-        return bytes(found["Signature"])
+        return bytes(response["Signature"])
 
     def destroy_command(self, name: str, unfinished: bool = False) -> str:
         where = f"--region {self._region}"
@@ -134,7 +141,8 @@ class AwsKms:
             "StringEquals": {"kms:KeyOrigin": "AWS_KMS", "kms:KeyUsage": "SIGN_VERIFY"},
             "Bool": {"kms:MultiRegion": "false"},
         }
-        # The tag grants the right to sign, so it must not be put on a key of somebody else's.
+        # The tag grants permission to sign, so it must not be possible to put it on an unrelated
+        # key.
         unclaimed = {
             "StringLikeIfExists": own,
             "ForAllValues:StringLike": {"kms:ResourceAliases": [f"alias/{names}"]},
@@ -159,7 +167,11 @@ class AwsKms:
         return json.dumps(documents, indent=2)
 
     def _ask(self, operation: str, name: str, **request: Any) -> Any:
-        """Return the answer of KMS about the key *name*, or None if that does not exist."""
+        """Call a KMS operation for the key *name*, and return the response, or None if the key does
+        not exist.
+
+        Retries while the permissions for a new key are still propagating.
+        """
         from botocore.exceptions import ClientError
 
         while True:
@@ -170,7 +182,7 @@ class AwsKms:
             except ClientError as error:
                 code = error.response.get("Error", {}).get("Code", "")
                 status = error.response.get("ResponseMetadata", {}).get("HTTPStatusCode", 0)
-            # Credentials come from files and programs too, whose errors botocore lets through.
+            # botocore also passes on arbitrary errors from credential files and programs.
             except Exception as error:
                 raise KeyServiceAwayError(
                     f"{self} could not be asked ({type(error).__name__}): check the network and "

@@ -25,37 +25,43 @@ from strongbox.roles.tls.keys import KeyType, PrivateKey
 def create_key(
     path: Path, cluster: str, settings: KeyServiceSettings, key_type: KeyType
 ) -> tuple[KeyReference, PrivateKey]:
-    """Create a key, or finish the one that *path* names. The file comes first, so that a killed
-    command leaves no key without a record."""
+    """Create a CA key in a key service, or resume with the key that the reference file *path*
+    names.
+
+    The file is written first, so that a killed command leaves no unrecorded key.
+    """
     service = connect(settings)
     if path.exists() and not service.find(reference.read(path, cluster).name):
-        set_aside(path, cluster, [settings])  # KMS may have it without its name
+        set_aside(path, cluster, [settings])  # KMS may hold the key without its alias
     if path.exists():
-        named = reference.read(path, cluster)
+        ref = reference.read(path, cluster)
     else:
-        named = reference.new(path, cluster, settings.kind)
-        _require_reachable(service, named.name)
-        files.write_new(path, named.encode(), 0o644)
+        ref = reference.new(path, cluster, settings.kind)
+        _require_reachable(service, ref.name)
+        files.write_new(path, ref.encode(), 0o644)
         try:
-            service.create(named.name, key_type)
+            service.create(ref.name, key_type)
         except KeyServiceError as error:
             if not isinstance(error, KeyServiceAwayError):
                 path.unlink()
             raise
-    found = service.find(named.name)
-    public_key = found.public_key if found else None
-    if not found or not public_key or keys.type_of(public_key) is not key_type or found.exposure:
-        why = " and ".join(found.exposure) if found else "is missing"
+    info = service.find(ref.name)
+    public_key = info.public_key if info else None
+    if not info or not public_key or keys.type_of(public_key) is not key_type or info.exposure:
+        why = " and ".join(info.exposure) if info else "is missing"
         why = why or f"is not of type {key_type} or cannot sign"
         raise KeyServiceError(
-            f"the key {named.name} in {service} {why}, so no CA is created with it: remove {path} "
+            f"the key {ref.name} in {service} {why}, so no CA is created with it: remove {path} "
             "and run again"
         )
-    return named, remote_key(service, named.name, public_key)
+    return ref, remote_key(service, ref.name, public_key)
 
 
 def _require_reachable(service: KeyService, name: str) -> None:
-    """Fail before a file is written. A refusal is left to the request that creates the key."""
+    """Raise if the key service is unreachable, so that no reference file is written.
+
+    Other errors, such as missing permissions, are left to the request that creates the key.
+    """
     try:
         service.find(name)
     except KeyServiceError as error:
@@ -64,7 +70,9 @@ def _require_reachable(service: KeyService, name: str) -> None:
 
 
 def set_aside(path: Path, cluster: str, declared: Sequence[KeyServiceSettings]) -> None:
-    """Give up a key that has no certificate, and say how to destroy it."""
+    """Rename the reference file of a key that has no certificate, and log how to destroy
+    the key.
+    """
     unused = reference.read(path, cluster)
     path.rename(f"{path}.unused-{secrets.token_hex(4)}")
     logger.warning(
@@ -76,7 +84,9 @@ def set_aside(path: Path, cluster: str, declared: Sequence[KeyServiceSettings]) 
 def destroy_commands(
     key: KeyReference, declared: Sequence[KeyServiceSettings], unfinished: bool = False
 ) -> str:
-    """Say how to destroy a key, with a command for each declared service that may have it."""
+    """Return instructions to destroy a key, with a command for each declared service that may hold
+    it.
+    """
     services = [connect(item) for item in declared if item.kind == key.kind]
     if commands := [service.destroy_command(key.name, unfinished) for service in services]:
         return f"destroy it with: {' or: '.join(commands)}"

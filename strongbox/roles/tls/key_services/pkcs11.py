@@ -1,4 +1,4 @@
-"""CA keys in an HSM, through PKCS#11."""
+"""Key service that keeps CA keys in an HSM, through PKCS#11."""
 
 from __future__ import annotations
 
@@ -46,6 +46,8 @@ def _id(name: str) -> bytes:
 
 
 class Token:
+    """The `KeyService` that creates CA keys in a PKCS#11 token and signs with them."""
+
     has_one_role = True
 
     def __init__(self, settings: KeyServiceSettings) -> None:
@@ -62,12 +64,16 @@ class Token:
             private = self._object(p11.ObjectClass.PRIVATE_KEY, name)
             if private is None:
                 return None
-            wanted = {
+            required = {
                 "NEVER_EXTRACTABLE": "is or was exportable",
                 "ALWAYS_SENSITIVE": "is or was readable",
                 "LOCAL": "was imported",
             }
-            exposure = tuple(text for it, text in wanted.items() if not private[p11.Attribute[it]])
+            exposure = tuple(
+                text
+                for attribute, text in required.items()
+                if not private[p11.Attribute[attribute]]
+            )
             public = self._object(p11.ObjectClass.PUBLIC_KEY, name)
             encode = {
                 p11.KeyType.RSA: p11.util.rsa.encode_rsa_public_key,
@@ -88,19 +94,19 @@ class Token:
 
     def create(self, name: str, key_type: KeyType) -> None:
         def generate(p11: Any) -> None:
-            if self._object(p11.ObjectClass.PRIVATE_KEY, name):  # created before a session closed
+            if self._object(p11.ObjectClass.PRIVATE_KEY, name):  # created before a retry
                 return
             attribute = p11.Attribute
-            how = {
+            arguments = {
                 "label": name, "id": _id(name), "store": True,
                 "capabilities": p11.MechanismFlag.SIGN | p11.MechanismFlag.VERIFY,
                 "private_template": {attribute.SENSITIVE: True, attribute.EXTRACTABLE: False},
             }  # fmt: skip
             if key_type is KeyType.RSA_3072:
-                self._session.generate_keypair(p11.KeyType.RSA, 3072, **how)
+                self._session.generate_keypair(p11.KeyType.RSA, 3072, **arguments)
                 return
             curve = {attribute.EC_PARAMS: p11.util.ec.encode_named_curve_parameters("secp256r1")}
-            self._session.generate_keypair(p11.KeyType.EC, public_template=curve, **how)
+            self._session.generate_keypair(p11.KeyType.EC, public_template=curve, **arguments)
 
         self._run(generate)
 
@@ -133,19 +139,22 @@ class Token:
         )
 
     def _object(self, kind: Any, name: str) -> Any:
-        # By label too, so that no key can be used that `names` does not list. Not `get_key`,
-        # which leaves its search open, and the session blocked, if it finds several.
+        # Match the label too, so that only keys that `names` lists can be used. Avoid `get_key`: on
+        # several matches it leaves its search open, which blocks the session.
         attribute = _library().Attribute
-        wanted = {attribute.CLASS: kind, attribute.ID: _id(name), attribute.LABEL: name}
-        found = list(self._session.get_objects(wanted))
-        if len(found) > 1:
+        template = {attribute.CLASS: kind, attribute.ID: _id(name), attribute.LABEL: name}
+        matches = list(self._session.get_objects(template))
+        if len(matches) > 1:
             raise KeyServiceError(
                 f"{self} has several keys named {name}: find out who added one, and remove it "
                 "with the HSM's own tools"
             )
-        return found[0] if found else None
+        return matches[0] if matches else None
 
     def _run(self, work: Callable[[Any], T]) -> T:
+        """Call *work* with a logged-in session, and retry once if the HSM has closed the
+        session.
+        """
         p11 = _library()
         with self._lock:
             try:
@@ -165,7 +174,8 @@ class Token:
                 ) from None
 
     def _log_in(self, p11: Any) -> Any:
-        # Tokens lock after a few wrong PINs, and every host of a run asks.
+        # A failed login is not repeated: tokens lock after a few wrong PINs, and every host of a
+        # run needs the key.
         if self._refusal:
             raise self._refusal
         try:

@@ -1,7 +1,8 @@
-"""``<CA>-g<generation>.key.json``, which takes the place of a key file. It holds no secret.
+"""Reads and encodes ``<CA>-g<generation>.key.json``, which refers to a CA key in a key service.
 
-It has only the kind of service and a random ID. The key's name is built from the cluster, the CA
-and the generation, so no edit of the file selects an endpoint, a library or an unrelated key.
+The file replaces a key file, and holds no secret: only the kind of service and a random ID. The
+key's name is built from the cluster, the CA and the generation, so no edit of the file can select
+an endpoint, a library or an unrelated key.
 """
 
 from __future__ import annotations
@@ -33,6 +34,8 @@ _FORMAT = 5
 
 @dataclass(frozen=True)
 class KeyReference:
+    """Identifies a CA key in a key service, by the kind of service and the key's name."""
+
     kind: str
     name: str
 
@@ -41,12 +44,14 @@ class KeyReference:
         return json.dumps(content, indent=2).encode() + b"\n"
 
     def place(self, declared: Sequence[KeyServiceSettings]) -> str:
-        """Say which service has the key, without contacting any."""
+        """Name the declared key services that may hold the key, without contacting them."""
         found = [str(connect(item)) for item in declared if item.kind == self.kind]
         return " or ".join(found) or f"{PLACES[self.kind]}, which is not declared"
 
     def services(self, declared: Sequence[KeyServiceSettings]) -> list[KeyService]:
-        """Return the declared services that may have the key."""
+        """Return the declared key services that may hold the key. Raise KeyServiceError if there is
+        none.
+        """
         if found := [connect(item) for item in declared if item.kind == self.kind]:
             return found
         raise KeyServiceError(
@@ -55,7 +60,9 @@ class KeyReference:
         )
 
     def open(self, declared: Sequence[KeyServiceSettings], public: PublicKeyTypes) -> PrivateKey:
-        """Return the key, after a test signature has shown that it belongs to *public*."""
+        """Return a handle for signing with the key, after a test signature has shown that it
+        matches *public*.
+        """
         errors = []
         for service in self.services(declared):
             try:
@@ -72,7 +79,9 @@ def _named(path: Path, cluster: str, kind: str, identifier: str) -> KeyReference
 
 
 def new(path: Path, cluster: str, kind: str) -> KeyReference:
-    """Return an unpredictable name, so that no key can be created, and used, ahead of its CA."""
+    """Return a reference with an unpredictable key name, so that no key can be created and used
+    ahead of its CA.
+    """
     return _named(path, cluster, kind, secrets.token_hex(8))
 
 

@@ -1,4 +1,4 @@
-"""The interface of a key service, and a CA key that signs through one."""
+"""Defines the interface of a key service, and private key objects that sign through one."""
 
 from __future__ import annotations
 
@@ -18,26 +18,26 @@ POLICY = "compare the permissions with `strongbox ca policy -i INVENTORY`"
 
 
 class KeyServiceError(OperatorError):
-    """A key service did not do what was asked. The message is one line with the fix."""
+    """A request to a key service failed. The message is one line with the fix."""
 
 
 class KeyServiceAwayError(KeyServiceError):
-    """The service did not answer, so a request may or may not have been carried out."""
+    """The key service did not respond, so a request may or may not have been carried out."""
 
 
 class KeyMissingError(KeyServiceError):
-    """The service has no key of that name."""
+    """The key service has no key with the requested name."""
 
 
 class KeyMismatchError(KeyServiceError):
-    """The key of that name is not the one in the CA certificate."""
+    """The key in the key service does not match the CA certificate."""
 
 
 @dataclass(frozen=True)
 class KeyInfo:
-    """What a service reports of a key.
+    """A key's public key and status, as a key service reports them.
 
-    :param exposure: why a copy may exist outside the service.
+    :param exposure: reasons why a copy may exist outside the service.
     :param unusable: why the key cannot sign at present, with the fix.
     """
 
@@ -47,9 +47,12 @@ class KeyInfo:
 
 
 class KeyService(Protocol):
-    """Holds keys by name. ``str()`` says where. Methods raise `KeyServiceError`."""
+    """Interface to an HSM, Vault or KMS that holds named CA keys and signs with them.
 
-    #: Whether whoever may sign can also import keys and replace public keys, as with a PIN.
+    ``str()`` describes the service for messages. Methods raise `KeyServiceError`.
+    """
+
+    #: Whether the credential that signs can also import keys and replace public keys, as a PIN can.
     has_one_role: bool
 
     def find(self, name: str) -> KeyInfo | None:
@@ -62,7 +65,9 @@ class KeyService(Protocol):
         """Generate a key that cannot be exported."""
 
     def sign(self, name: str, data: bytes, is_rsa: bool) -> bytes:
-        """Sign with SHA-256: ECDSA in DER, or RSA PKCS#1 v1.5."""
+        """Sign *data* with the named key and SHA-256. Return an ECDSA signature in DER, or RSA
+        PKCS#1 v1.5.
+        """
 
     def destroy_command(self, name: str, unfinished: bool = False) -> str:
         """Return the shell command with which an administrator destroys a key.
@@ -71,11 +76,13 @@ class KeyService(Protocol):
         """
 
     def policy(self, cluster: str) -> str:
-        """Return the least permissions that a cluster needs."""
+        """Return the text of the least-privilege policies that a cluster needs in this service."""
 
 
 def name_prefix(cluster: str) -> str:
-    """Return what the names of a cluster's keys begin with. No cluster name has an underscore."""
+    """Return the prefix of a cluster's key names. It is unambiguous, as no cluster name has an
+    underscore.
+    """
     return f"strongbox_{cluster}_"
 
 
@@ -87,6 +94,8 @@ def missing(service: KeyService, name: str) -> KeyServiceError:
 
 
 class _RemoteKey:
+    """A private key object that signs through a key service, and verifies each signature."""
+
     def __init__(self, service: KeyService, name: str, public_key: Any) -> None:
         self.service, self._name, self._public_key = service, name, public_key
 
@@ -116,17 +125,21 @@ class _RemoteRsaKey(_RemoteKey): ...
 
 
 def remote_key(service: KeyService, name: str, public_key: PublicKeyTypes) -> PrivateKey:
-    """Return a key that only signs, and verifies each signature with *public_key*."""
+    """Return a private key object that signs through the service, and verifies each signature with
+    *public_key*.
+    """
     kind = _RemoteRsaKey if isinstance(public_key, rsa.RSAPublicKey) else _RemoteEcKey
     return cast(PrivateKey, kind(service, name, public_key))
 
 
 def tested_key(service: KeyService, name: str, public_key: PublicKeyTypes) -> PrivateKey:
-    """Return `remote_key`, after a test signature has shown that it belongs to *public_key*."""
+    """Return a key that signs through the service, after a test signature has shown that it matches
+    *public_key*.
+    """
     is_rsa = isinstance(public_key, rsa.RSAPublicKey)
-    how = (padding.PKCS1v15(), hashes.SHA256()) if is_rsa else (ec.ECDSA(hashes.SHA256()),)
+    algorithm = (padding.PKCS1v15(), hashes.SHA256()) if is_rsa else (ec.ECDSA(hashes.SHA256()),)
     key = remote_key(service, name, public_key)
-    key.sign(b"strongbox key test\n" + secrets.token_bytes(16), *how)
+    key.sign(b"strongbox key test\n" + secrets.token_bytes(16), *algorithm)
     return key
 
 

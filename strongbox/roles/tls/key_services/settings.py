@@ -1,4 +1,7 @@
-"""How a key service is reached. Endpoints and libraries come from here, never from ``ca/``."""
+"""Settings for connecting to a key service that holds CA keys.
+
+Endpoints and libraries come only from these settings, never from the CA directory.
+"""
 
 from __future__ import annotations
 
@@ -27,7 +30,7 @@ _ENDPOINT = re.compile(r"(https://[a-z0-9.:-]+/?|http://127\.0\.0\.1:[0-9]+/?)?"
 
 
 class KeyServiceSettings(Settings):
-    """An HSM, Vault's transit engine or AWS KMS."""
+    """The connection settings of an HSM, Vault's transit engine or AWS KMS."""
 
     pkcs11: str = Field(
         default="",
@@ -71,6 +74,9 @@ class KeyServiceSettings(Settings):
 
     @model_validator(mode="after")
     def _fits(self) -> Self:
+        """Validate that exactly one kind of key service is selected, with the fields that
+        it needs.
+        """
         if sum(bool(getattr(self, kind)) for kind in KINDS) != 1:
             raise ValueError("set exactly one of 'pkcs11', 'vault' and 'aws_kms'")
         if foreign := sorted(self.model_fields_set - {*KINDS, *KINDS[self.kind]}):
@@ -93,7 +99,9 @@ class KeyServiceSettings(Settings):
 
 
 def refuse_shared_logins(declared: Sequence[KeyServiceSettings]) -> None:
-    """Raise ValueError if two services would spend one token's PIN attempts, or get one secret."""
+    """Raise ValueError if a PKCS#11 token is declared twice, or two Vault servers would be sent the
+    same secret.
+    """
     for one, other in combinations(declared, 2):
         if one.pkcs11 and (one.pkcs11, one.token) == (other.pkcs11, other.token):
             raise ValueError(
@@ -112,7 +120,9 @@ def refuse_shared_logins(declared: Sequence[KeyServiceSettings]) -> None:
 
 @cache
 def connect(settings: KeyServiceSettings) -> KeyService:
-    """Return this process's only client of a service, so that a failed login is not repeated."""
+    """Return the client for a key service. There is one per process, so that a failed login is not
+    repeated.
+    """
     from strongbox.roles.tls.key_services import aws_kms, pkcs11, vault
 
     if settings.pkcs11:

@@ -1,4 +1,4 @@
-"""CA keys in the transit engine of Vault or OpenBao."""
+"""Key service that keeps CA keys in the transit engine of Vault or OpenBao."""
 
 from __future__ import annotations
 
@@ -27,7 +27,7 @@ if TYPE_CHECKING:
     from strongbox.roles.tls.key_services.settings import KeyServiceSettings
 
 _SETTING = "tls_ca_key_service."
-# The certificate is that of the first version, also after someone rotates the key in Vault.
+# The CA certificate is for the key's first version, even after the key is rotated in Vault.
 _VERSION = "1"
 _EXPOSURE = {
     "exportable": "is exportable",
@@ -37,6 +37,8 @@ _EXPOSURE = {
 
 
 class Transit:
+    """The `KeyService` that creates CA keys in Vault's transit engine and signs with them."""
+
     has_one_role = False
 
     def __init__(self, settings: KeyServiceSettings) -> None:
@@ -46,19 +48,19 @@ class Transit:
         return f"the transit engine {self._mount!r} of {self._settings.address}"
 
     def find(self, name: str) -> KeyInfo | None:
-        found = self._ask("keys", name)
-        if found is None:
+        response = self._ask("keys", name)
+        if response is None:
             return None
-        exposure = tuple(text for flag, text in _EXPOSURE.items() if found.get(flag))
+        exposure = tuple(text for flag, text in _EXPOSURE.items() if response.get(flag))
         try:
-            public_key = load_pem_public_key(found["keys"][_VERSION]["public_key"].encode())
+            public_key = load_pem_public_key(response["keys"][_VERSION]["public_key"].encode())
         except (KeyError, TypeError, ValueError):
             return KeyInfo(None, exposure)
         return KeyInfo(public_key, exposure)
 
     def names(self, prefix: str) -> list[str]:
-        found = self._ask("keys", "") or {}
-        return [name for name in map(str, found.get("keys") or ()) if name.startswith(prefix)]
+        response = self._ask("keys", "") or {}
+        return [name for name in map(str, response.get("keys") or ()) if name.startswith(prefix)]
 
     def create(self, name: str, key_type: KeyType) -> None:
         body = {"type": "rsa-3072" if key_type is KeyType.RSA_3072 else "ecdsa-p256"}
@@ -66,17 +68,18 @@ class Transit:
             raise KeyServiceError(f"{self} does not exist: see `strongbox ca policy -i INVENTORY`")
 
     def sign(self, name: str, data: bytes, is_rsa: bool) -> bytes:
-        # Not a digest, so that Vault's audit log can show what was signed. Its default is RSA-PSS.
+        # Send the data, not a digest, so that Vault's audit log can show what was signed. The
+        # algorithm is set because Vault defaults to RSA-PSS.
         body = {
             "input": base64.b64encode(data).decode(),
             "key_version": _VERSION,
             "signature_algorithm": "pkcs1v15",
         }
-        found = self._ask("sign", f"{name}/sha2-256", body)
-        if found is None:
+        response = self._ask("sign", f"{name}/sha2-256", body)
+        if response is None:
             raise missing(self, name)
         try:
-            return base64.b64decode(str(found.get("signature")).rpartition(":")[2])
+            return base64.b64decode(str(response.get("signature")).rpartition(":")[2])
         except ValueError:
             return b""  # fails verification
 
@@ -128,7 +131,9 @@ END"""
     def _ask(
         self, action: str, name: str, body: Mapping[str, str] | None = None
     ) -> dict[str, Any] | None:
-        """Return Vault's answer, or None if the key or the mount does not exist."""
+        """Send a request to the transit engine, and return the response, or None if the key or
+        mount does not exist.
+        """
         path = f"{self._mount}/{action}/{name}"
         try:
             return self._client.ask(path, body)

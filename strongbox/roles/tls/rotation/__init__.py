@@ -1,0 +1,1 @@
+"""Renews certificates and rotates CAs while the cluster keeps running."""

@@ -1,8 +1,9 @@
-"""The steps of a rotation, each called by every host; `deploys/rotate_certs.py` puts them in order.
+"""The steps of a certificate or CA rotation. Every host calls each, in the order of
+`deploys/rotate_certs.py`.
 
-What a run will do is foreseen while it is planned, without a host being changed; each step then
-decides anew from what the hosts have. Authorities are made on the operator's machine, and advance
-there.
+While the run is planned, its changes are forecast without changing a host. Each step then decides
+again from the hosts' current state. CA generations are created and advanced on the operator's
+machine.
 """
 
 from __future__ import annotations
@@ -33,40 +34,50 @@ from strongbox.roles.tls.signing import sign_ca_directory, sign_retirements
 
 @dataclass(frozen=True)
 class Outlook:
-    """``changes`` and ``writes`` are the hosts on which a step changes anything, and those where it
-    writes stores that the service uses."""
+    """The forecast changes of a rotation run.
+
+    ``announces`` are the CAs that get a new generation. For each step, ``changes`` has the hosts on
+    which it changes anything, and ``writes`` those on which it writes stores that the service uses.
+    """
 
     announces: frozenset[AuthorityName]
     changes: Mapping[Step, Set[str]]
     writes: Mapping[Step, Set[str]]
 
     def changed_by(self, step: Step) -> Callable[[str], bool]:
-        """Tells of each host whether that step writes stores there that its service uses."""
+        """Return a predicate on host names: whether *step* writes stores that the host's service
+        uses.
+        """
         return self.writes[step].__contains__
 
 
 def outlook(fleet: Fleet) -> Outlook:
-    """Reads all hosts, and shows once what will be done and what stands in its way."""
-    # Each host reads its own at the same time as the others; then one puts them together.
+    """Read all hosts' stores and return the rotation's plan, printing its changes and obstacles
+    once per run.
+    """
+    # All hosts read their own stores in parallel; then one of them combines the results.
     reading(fleet.hosts[host.name])
-    foreseen = once("rotation", lambda: _outlook(fleet))
+    plan = once("rotation", lambda: _outlook(fleet))
     if fleet.former(host.name):
         raise CertificateError(
             f"{host.name}: Kafka was started by an older strongbox release or with other "
             "settings, and would need a restart for new certificates: run deploys/site.py first, "
             "which does a rolling restart. Nothing was changed on any host"
         )
-    return foreseen
+    return plan
 
 
 def _outlook(fleet: Fleet) -> Outlook:
+    """Check the rotation's preconditions, forecast and print its steps, and open the CA keys that
+    it needs.
+    """
     authorities, issued = load(fleet)
-    seen = {name: reading(item).seen.stores for name, item in fleet.hosts.items()}
+    observed = {name: reading(item).seen.stores for name, item in fleet.hosts.items()}
     for name, item in fleet.hosts.items():
-        refuse_strangers(item, seen[name])
-        if not any(it.keystore for base, it in seen[name].items() if base not in item.pem):
+        refuse_strangers(item, observed[name])
+        if not any(it.keystore for base, it in observed[name].items() if base not in item.pem):
             missing = f"no {item.settings.store_type} stores"
-        elif missing := ", ".join(base for base in item.pem if not seen[name][base].keystore):
+        elif missing := ", ".join(base for base in item.pem if not observed[name][base].keystore):
             missing = f"no {missing} yet"
         if missing:
             raise CertificateError(
@@ -76,11 +87,11 @@ def _outlook(fleet: Fleet) -> Outlook:
     _refuse_cut_off(fleet)
     decisions: dict[Place, Decision] = {}
     for name, item in fleet.hosts.items():
-        found = decided(item, reading(item).seen, fleet.renew_before()).decisions
-        refuse_answers(item, found)
-        decisions |= {(name, base): decision for base, decision in found.items()}
+        host_decisions = decided(item, reading(item).seen, fleet.renew_before()).decisions
+        refuse_answers(item, host_decisions)
+        decisions |= {(name, base): decision for base, decision in host_decisions.items()}
     renew = {place for place, decision in decisions.items() if decision.issue}
-    teach = {
+    trust_updates = {
         place
         for place, decision in decisions.items()
         if decision.shut_out or (decision.trust_differs and decision.wanted.trusts_outside)
@@ -88,9 +99,10 @@ def _outlook(fleet: Fleet) -> Outlook:
     announces = frozenset(_to_replace(fleet, authorities))
     confirmed = fleet.settings.siem_trusts
     _refuse_unknown_generation(confirmed, authorities)
-    present = successions(authorities, fleet.hosts, seen, issued, now(), confirmed)
+    ca_states = successions(authorities, fleet.hosts, observed, issued, now(), confirmed)
     forecasts = {
-        name: foresee(item, renew, name in announces, teach) for name, item in present.items()
+        name: foresee(item, renew, name in announces, trust_updates)
+        for name, item in ca_states.items()
     }
     table.show(decisions, authorities, announces, forecasts, fleet.settings.left_alone)
     issuing = {
@@ -105,7 +117,7 @@ def _outlook(fleet: Fleet) -> Outlook:
         places = {place for item in forecasts.values() for place in item.steps[step]}
         changes[step] = {name for name, _ in places}
         writes[step] = {name for name, base in places if base not in fleet.hosts[name].pem}
-    # Files that have another owner or mode, and requests to an authority outside.
+    # Also count files with a wrong owner or mode, and CSRs for an external CA.
     changes[Step.TRUST] |= {
         name for name, item in fleet.hosts.items() if loose(reading(item).seen, item.owner)
     }
@@ -115,43 +127,55 @@ def _outlook(fleet: Fleet) -> Outlook:
 
 def _lost(fleet: Fleet, authorities: Authorities) -> set[str]:
     """Return the IDs of the generations whose keys this run, or an earlier one, declared lost."""
-    known = [item.id for item in authorities.all() if item.name in fleet.settings.authority]
-    if unknown := [item for item in fleet.settings.lost_keys if item not in known]:
+    known_ids = [item.id for item in authorities.all() if item.name in fleet.settings.authority]
+    if unknown := [item for item in fleet.settings.lost_keys if item not in known_ids]:
         raise CertificateError(
             f"rotate_lost_keys: {unknown[0]} is not among the CAs that this run rotates: choose "
-            f"from {', '.join(known)}. Nothing was changed on any host"
+            f"from {', '.join(known_ids)}. Nothing was changed on any host"
         )
     manifests = [manifest.read(authorities, name, now()) for name in authorities.generations]
-    return {*fleet.settings.lost_keys, *(item.id for found in manifests for item in found.lost)}
+    return {
+        *fleet.settings.lost_keys,
+        *(item.id for ca_manifest in manifests for item in ca_manifest.lost),
+    }
 
 
 def _issuable(fleet: Fleet, found: Reading) -> Reading:
-    """Postpone the certificates that a lost key would have to sign until its successor issues."""
+    """Return the plan without the certificates that a lost CA key would have to sign; its successor
+    issues them later.
+    """
     authorities = load(fleet)[0]
     lost = _lost(fleet, authorities)
 
-    def postponed(item: Decision) -> Decision:
+    def postpone_if_lost(item: Decision) -> Decision:
         issuer = authorities.newest(item.wanted.spec.authority, Stage.ISSUING)
         return (
             replace(item, issue=False) if issuer.id in lost and not item.wanted.external else item
         )
 
-    return replace(found, decisions={base: postponed(it) for base, it in found.decisions.items()})
+    return replace(
+        found,
+        decisions={base: postpone_if_lost(decision) for base, decision in found.decisions.items()},
+    )
 
 
 def _refuse_unknown_generation(confirmed: str, authorities: Authorities) -> None:
-    """:raises CertificateError: if the SIEM is said to trust a CA that does not exist yet."""
-    known = [f"cluster-g{it.generation}" for it in authorities.generations[AuthorityName.CLUSTER]]
-    if confirmed and confirmed not in known:
+    """Raise CertificateError if ``rotate_siem_trusts`` names a CA generation that does
+    not exist.
+    """
+    ids = [f"cluster-g{ca.generation}" for ca in authorities.generations[AuthorityName.CLUSTER]]
+    if confirmed and confirmed not in ids:
         raise CertificateError(
-            f"rotate_siem_trusts: the CA {confirmed} does not exist; the newest is {known[-1]}: "
+            f"rotate_siem_trusts: the CA {confirmed} does not exist; the newest is {ids[-1]}: "
             "run without this setting to see which CA file the SIEM must trust. "
             "Nothing was changed on any host"
         )
 
 
 def _refuse_cut_off(fleet: Fleet) -> None:
-    """:raises CertificateError: when a host that is left out serves: nobody would trust it then."""
+    """Raise CertificateError if a skipped host's service is running: the other hosts might stop
+    trusting it.
+    """
     for name, item in fleet.absent.items():
         if any(port.leaf for port in served(item, asker=host.name).values()):
             raise CertificateError(
@@ -162,7 +186,10 @@ def _refuse_cut_off(fleet: Fleet) -> None:
 
 
 def _to_replace(fleet: Fleet, authorities: Authorities) -> Sequence[AuthorityName]:
-    """Authorities that get a new generation now; not those that are being replaced already."""
+    """Return the CAs that get a new generation in this run.
+
+    A CA whose rotation is in progress or recent is left out with a warning, unless its key is lost.
+    """
     if fleet.settings.rotate is not Rotate.CA:
         return []
     names = [name for name in fleet.settings.authority if name in authorities.generations]
@@ -172,7 +199,7 @@ def _to_replace(fleet: Fleet, authorities: Authorities) -> Sequence[AuthorityNam
             f"{' or '.join(fleet.settings.authority)}: choose from "
             f"{', '.join(authorities.generations)}"
         )
-    fresh = now() - fleet.settings.fresh
+    recent_since = now() - fleet.settings.fresh
     due = []
     for name in names:
         successor, newest = authorities.successor(name), authorities.generations[name][-1]
@@ -187,20 +214,20 @@ def _to_replace(fleet: Fleet, authorities: Authorities) -> Sequence[AuthorityNam
             due.append(name)
             continue
         if authorities.replacing(name):
-            why = "this run continues the rotation to it; run again afterwards"
-        elif authorities.replaced_since(name, fresh):
-            why = "it is more recent than rotate_again_after_minutes; set that to 0"
+            reason = "this run continues the rotation to it; run again afterwards"
+        elif authorities.replaced_since(name, recent_since):
+            reason = "it is more recent than rotate_again_after_minutes; set that to 0"
         else:
             due.append(name)
             continue
         logger.warning(
-            f"no new {name} CA is created, and g{newest.generation} stays: {why} to replace it"
+            f"no new {name} CA is created, and g{newest.generation} stays: {reason} to replace it"
         )
     return due
 
 
 def announce(fleet: Fleet, foreseen: Outlook) -> None:
-    """Makes the new generations, which nobody trusts yet."""
+    """Create the planned new CA generations, which nothing trusts yet, and wait for all hosts."""
     names = sorted(foreseen.announces)
     sign_ca_directory(fleet.hosts[host.name])
     once_for_all(fleet, "TLS: create new CAs", announce_authorities, names)
@@ -208,7 +235,7 @@ def announce(fleet: Fleet, foreseen: Outlook) -> None:
 
 
 def write_trust(fleet: Fleet, foreseen: Outlook, step: Step) -> None:
-    """Truststores get whom they lack, and lose whom nobody needs."""
+    """Add new CAs to this host's truststores and drop retired ones, then wait for all hosts."""
     _write(fleet, foreseen, step, f"truststores ({step})")
     barrier(
         name=f"wait for all hosts: truststores are written ({step})", label=f"truststores ({step})"
@@ -216,7 +243,7 @@ def write_trust(fleet: Fleet, foreseen: Outlook, step: Step) -> None:
 
 
 def issue(fleet: Fleet, foreseen: Outlook) -> None:
-    """This host gets the certificates that it needs anew."""
+    """Write new keys and certificates to this host's keystores that need them."""
     _write(fleet, foreseen, Step.ISSUE, f"keys and certificates of {host.name}")
 
 
@@ -235,14 +262,17 @@ def _write(fleet: Fleet, foreseen: Outlook, step: Step, what: str) -> None:
 
 
 def advance(fleet: Fleet, after: Step) -> None:
-    """Called when all hosts use what is on their disks: authorities reach their next stage."""
+    """Move each CA that is ready to its next rotation stage. Call once all hosts have loaded their
+    stores.
+    """
     once_for_all(fleet, f"TLS: advance the CA rotation ({after})", advance_authorities)
     barrier(name=f"wait for all hosts: {after} is complete", label=f"{after} is complete")
 
 
 def finish(fleet: Fleet) -> None:
-    """Refuses to call an authority replaced while somebody outside still relies on the old one, and
-    certificates renewed that a signer has not signed."""
+    """Fail the run if the external signer left a CSR unsigned, or a client, host or the SIEM still
+    needs an old CA.
+    """
     all_are_signed(name="TLS: every certificate was signed", certificates=fleet.hosts[host.name])
     # Decided while the run is planned: by its end, a CA may have been replaced completely.
     replaces = bool(fleet.absent) and _replaces_ca(fleet)
@@ -256,18 +286,25 @@ def _replaces_ca(fleet: Fleet) -> bool:
 
 
 def once_for_all(fleet: Fleet, name: str, work: Callable[..., None], *more: object) -> None:
-    """`on_this_machine` in the turn of one host; ``work`` is told of the fleet first."""
+    """Add an operation for only one host that calls ``work(fleet, *more)`` on the operator's
+    machine.
+    """
     if host.name == min(fleet.hosts):
         on_this_machine(name=name, work=partial(work, fleet, *more))
 
 
 def announce_authorities(fleet: Fleet, names: Sequence[AuthorityName]) -> None:
+    """Create the next generation of the named CAs. If a key is lost, the hosts' trust anchors
+    authenticate the directory.
+    """
     lost, authorities = fleet.settings.lost_keys, load(fleet)[0]
     trusted = [
         certificate
-        for item in (fleet.hosts.values() if lost else ())
-        for _, own in anchors.manifests(item, reading(item).seen.stores, authorities, now())
-        for certificate in own
+        for host_certificates in (fleet.hosts.values() if lost else ())
+        for _, host_anchors in anchors.manifests(
+            host_certificates, reading(host_certificates).seen.stores, authorities, now()
+        )
+        for certificate in host_anchors
     ]
     operations.announce_authorities(
         names, partial(load, fleet), fleet.first.settings, lost, trusted
@@ -275,6 +312,7 @@ def announce_authorities(fleet: Fleet, names: Sequence[AuthorityName]) -> None:
 
 
 def replace_expired(fleet: Fleet) -> None:
+    """Replace every expired CA, and warn if the SIEM must be given the new ``cluster`` CA."""
     expired = load(fleet)[0].expired(AuthorityName.CLUSTER, now())
     operations.replace_expired(partial(load, fleet), fleet.first.settings)
     if expired and forwards_to_siem(fleet.hosts):
@@ -284,6 +322,9 @@ def replace_expired(fleet: Fleet) -> None:
 
 
 def advance_authorities(fleet: Fleet) -> None:
+    """Advance the CAs that are ready, and remove the retired generations from the manifests'
+    trusted entries.
+    """
     operations.advance_authorities(
         fleet.hosts, partial(load, fleet), fleet.service, fleet.settings.siem_trusts
     )
@@ -291,6 +332,7 @@ def advance_authorities(fleet: Fleet) -> None:
 
 
 def nobody_waits(fleet: Fleet, replaces: bool = False) -> None:
+    """Fail if a host, a client or the SIEM still relies on a CA that is being replaced."""
     operations.nobody_waits(
         fleet.hosts, partial(load, fleet), fleet.absent, fleet.settings.siem_trusts, replaces
     )

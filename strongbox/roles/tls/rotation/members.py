@@ -1,4 +1,4 @@
-"""Who takes part in a rotation, and who relies on an authority by the certificates themselves."""
+"""Determines a rotation's hosts and clients, and which CA generations each uses and trusts."""
 
 from __future__ import annotations
 
@@ -22,10 +22,12 @@ from strongbox.roles.tls.rotation.settings import Rotate, RotateSettings
 
 @dataclass(frozen=True)
 class Fleet:
-    """Every host of the run with its stores, those that are left out, and what is asked for.
+    """The hosts of a rotation with their declared stores, the skipped hosts, and the rotation's
+    settings.
 
-    ``service`` tells of a host what runs there now, and with which stores; ``former`` whether an
-    older release or other settings started it, so that it would need a restart for new ones.
+    ``service`` returns the state of a host's service, including whether it has loaded its stores.
+    ``former`` returns whether an older release or other settings started that service, so that it
+    would need a restart to load new stores.
     """
 
     hosts: Mapping[str, HostCertificates]
@@ -36,11 +38,14 @@ class Fleet:
 
     @property
     def first(self) -> HostCertificates:
+        """The first host's declared stores, which also give the cluster-wide TLS settings."""
         return next(iter(self.hosts.values()))
 
     @property
     def order(self) -> list[str]:
-        """In which hosts get new certificates: as they were given, ZooKeeper's first."""
+        """The host names in the order in which they get new certificates: as given, ZooKeeper
+        first.
+        """
         return list(self.hosts)
 
     @property
@@ -48,14 +53,17 @@ class Fleet:
         return self.settings.rotate is Rotate.RECOVER
 
     def renew_before(self) -> dict[AuthorityName, datetime.datetime]:
+        """Return, by CA, the time before which certificates were issued that ``rotate=leaf``
+        renews.
+        """
         if self.settings.rotate is not Rotate.LEAF:
             return {}
         return dict.fromkeys(self.settings.authority, now() - self.settings.fresh)
 
 
 def load(fleet: Fleet) -> tuple[Authorities, Sequence[Identity]]:
-    """The authorities as they are on this machine now, and to whom they issued, without those who
-    are cut off.
+    """Read the current CAs and client records from the CA directory, without the clients in
+    ``rotate_cut_off``.
     """
     certificates = fleet.first
     authorities = authority.load(certificates.settings.authority_dir, certificates.cluster)
@@ -72,25 +80,24 @@ def successions(
     now: datetime.datetime,
     siem_trusts: str = "",
 ) -> dict[AuthorityName, Succession]:
-    """Return each CA with everything that relies on it.
+    """Return each CA's rotation state: its generations, and the stores and clients that rely on
+    them.
 
     :param siem_trusts: the value of ``rotate_siem_trusts``.
     """
     stores: dict[AuthorityName, dict[Place, Member]] = {name: {} for name in AuthorityName}
     for host, certificates in hosts.items():
         for base, store in certificates.stores.items():
-            name, found = store.spec.authority, seen[host][base]
-            member = _member(found.leaf, found.trusted, authorities.generations[name])
+            name, observed = store.spec.authority, seen[host][base]
+            member = _member(observed.leaf, observed.trusted, authorities.generations[name])
             if not member.issued_by and certificates.signed_outside(base):
                 member = replace(member, issued_by=ELSEWHERE)
             stores[name][host, base] = replace(member, elsewhere=bool(store.issuers))
     return {
         name: Succession(
-            stages={item.generation: item.stage for item in generations},
+            stages={ca.generation: ca.stage for ca in generations},
             expired=frozenset(
-                item.generation
-                for item in generations
-                if now > item.certificate.not_valid_after_utc
+                ca.generation for ca in generations if now > ca.certificate.not_valid_after_utc
             ),
             stores=stores[name],
             identities={
@@ -119,8 +126,11 @@ def _siem(
     generations: Sequence[Authority],
     confirmed: str,
 ) -> dict[str, Member]:
-    """Return the SIEM if it relies on this CA. Its truststore cannot be read, so it is taken to
-    trust the generations that issue, and one that the operator confirms."""
+    """Return the SIEM as a participant in this CA's rotation; empty if it does not rely on the CA.
+
+    Its truststore cannot be read, so it is assumed to trust the issuing generations, and the one
+    that the operator confirms.
+    """
     if name is not AuthorityName.CLUSTER or not forwards_to_siem(hosts):
         return {}
     trusts = {
@@ -136,8 +146,6 @@ def _member(
     trusted: Sequence[x509.Certificate],
     generations: Sequence[Authority],
 ) -> Member:
-    issuers = [
-        item.generation for item in generations if leaf and signed_by(leaf, item.certificate)
-    ]
-    accepted = {item.generation for item in generations if item.certificate in trusted}
+    issuers = [ca.generation for ca in generations if leaf and signed_by(leaf, ca.certificate)]
+    accepted = {ca.generation for ca in generations if ca.certificate in trusted}
     return Member(issuers[0] if issuers else 0, frozenset(accepted))

@@ -1,4 +1,6 @@
-"""What a rotation does on the operator's machine: authorities are made there, and advance."""
+"""The parts of a CA rotation that run on the operator's machine: creating and advancing CA
+generations.
+"""
 
 from __future__ import annotations
 
@@ -25,7 +27,7 @@ from strongbox.roles.tls.rotation.plan import SIEM, Succession
 from strongbox.roles.tls.settings import TlsSettings
 
 Hosts = Mapping[str, HostCertificates]
-# Reads the authorities there are, and to whom they issued.
+# Reads the current CAs, and the records of the clients to which they issued certificates.
 Load = Callable[[], tuple[Authorities, Sequence[Identity]]]
 
 _SAID = {
@@ -37,7 +39,9 @@ _SAID = {
 
 @operation()
 def on_this_machine(work: Callable[[], None]) -> Commands:
-    """Does something where the run was started, in the host's turn. Changes nothing on the host."""
+    """Call *work* on the operator's machine when this operation executes. Changes nothing on the
+    host.
+    """
     if state.is_executing:
         work()
     host.noop("nothing to do on the host")
@@ -51,26 +55,34 @@ def announce_authorities(
     lost: Collection[str] = (),
     anchors: Collection[x509.Certificate] = (),
 ) -> None:
+    """Create the next generation of each named CA, and log the manifest entries that it signs for
+    review.
+    """
     for name in names:
         before = manifest.load(load()[0], name, now())
         if not before.signed and not before.authorities.successor(name):
-            taken = "; ".join(before.unsigned(before.contents | before.outputs()))
-            logger.warning(f"{before.path} is signed now (commit it), taking on trust: {taken}")
-        elif kept := before.foreign_keys | before.outputs():
-            # Whoever has the old CA's key can have signed these.
+            unverified = "; ".join(before.unsigned(before.contents | before.outputs()))
             logger.warning(
-                f"the new {name} CA signs these too; review them: {'; '.join(kept.values())}"
+                f"{before.path} is signed now (commit it), taking on trust: {unverified}"
             )
-        made = new_authority.announce(
+        elif inherited := before.foreign_keys | before.outputs():
+            # Anyone with the old CA's key could have signed these.
+            logger.warning(
+                f"the new {name} CA signs these too; review them: {'; '.join(inherited.values())}"
+            )
+        successor = new_authority.announce(
             load()[0], name, keyring(settings), now(), lost=lost, anchors=anchors,
             days=settings.authority_days, key_type=settings.key_type,
         )  # fmt: skip
-        host.log(f"CA {name} g{made.generation} was created: back up {made.key_path}")
+        host.log(f"CA {name} g{successor.generation} was created: back up {successor.key_path}")
 
 
 def replace_expired(load: Load, settings: TlsSettings) -> None:
-    """Makes a successor of each authority that has expired, which issues at once: whoever trusted
-    the old one accepts nothing of it."""
+    """Replace each expired CA with a new generation that issues immediately, and retire the old
+    one.
+
+    No staged rotation is needed, as peers already reject all certificates of an expired CA.
+    """
     for name in load()[0].generations:
         if load()[0].expired(name, now()):
             announce_authorities([name], load, settings)
@@ -82,23 +94,23 @@ def replace_expired(load: Load, settings: TlsSettings) -> None:
 def advance_authorities(
     hosts: Hosts, load: Load, service: Callable[[str], Service], siem_trusts: str = ""
 ) -> None:
-    """Writes down how far authorities have come, read from all hosts.
+    """Move CA generations to the rotation stages that the current state of all hosts allows.
 
-    :raises OperationError: when one could go on, but a service still uses something else than what
-        is on disk.
+    :raises OperationError: if a CA could advance, but a service may not have loaded the stores on
+        its disk.
     """
-    found = _in_progress(hosts, load, siem_trusts)
-    advances = any(item.advance() for item in found.values())
-    # One that does not answer may go on at any moment, with what its process has read.
-    if other := [name for name in hosts if advances and not service(name).uses_stores]:
+    rotations = _in_progress(hosts, load, siem_trusts)
+    advances = any(rotation.advance() for rotation in rotations.values())
+    # An unresponsive service may resume at any moment, with the stores that it loaded earlier.
+    if stale_hosts := [name for name in hosts if advances and not service(name).uses_stores]:
         raise OperationError(
-            f"{', '.join(other)}: the service there may not have loaded the keystores and "
+            f"{', '.join(stale_hosts)}: the service there may not have loaded the keystores and "
             "truststores on disk, so the CA rotation cannot continue: restart Kafka or ZooKeeper "
             "there with systemctl, one host at a time and only if the cluster stays available "
             "without it, then run again"
         )
-    for name, item in found.items():
-        for number, stage in item.changes():
+    for name, rotation in rotations.items():
+        for number, stage in rotation.changes():
             advanced = new_authority.advance(load()[0].generation(name, number), stage)
             host.log(f"CA {name} g{number} {_SAID[stage]}")
             if stage is Stage.RETIRED:
@@ -131,10 +143,10 @@ def nobody_waits(
     :raises OperationError: while clients, the SIEM, or hosts that wait for an external CA still
         rely on the old CA.
     """
-    problems, found = [], _in_progress(hosts, load, siem_trusts)
+    problems, rotations = [], _in_progress(hosts, load, siem_trusts)
     if absent:
         effect = "They keep their certificates"
-        if replaces or found:
+        if replaces or rotations:
             effect = "When they return, they refuse applications renewed under a new CA"
         host.log(
             f"skipped: {', '.join(sorted(absent))}. {effect} until a run updates them: as soon as "
@@ -143,7 +155,7 @@ def nobody_waits(
         )
     if behind := [
         f"    {name}: {base} has a certificate of {authority} g{item.stores[name, base].issued_by}"
-        for authority, item in found.items()
+        for authority, item in rotations.items()
         for name, base in item.behind(item.stores)
     ]:
         problems += [
@@ -152,13 +164,13 @@ def nobody_waits(
             "signed, run this again without rotate=ca:",
             *behind,
         ]
-    waiting = [name for item in found.values() for name in item.waits_for()]
-    if outside := [command for command in waiting if command != SIEM]:
+    waiting = [name for item in rotations.values() for name in item.waits_for()]
+    if renew_commands := [command for command in waiting if command != SIEM]:
         problems += [
             "a CA that is being replaced is still needed by clients that have not been renewed. "
             "Renew each and deliver its bundle; when all use their new bundles, run this again "
             "without rotate=ca:",
-            *(f"    {command}" for command in outside),
+            *(f"    {command}" for command in renew_commands),
             "    For a client that is no longer used: strongbox client -i INVENTORY --forget NAME",
             "    If a key has leaked and you cannot wait: strongbox help revocation",
         ]
@@ -176,11 +188,11 @@ def nobody_waits(
 
 
 def _in_progress(hosts: Hosts, load: Load, siem_trusts: str) -> dict[AuthorityName, Succession]:
-    """The authorities that are being replaced; no host is asked when there are none."""
+    """Return the state of each CA that is being rotated. No host is queried if there is none."""
     authorities, issued = load()
     names = [name for name in authorities.generations if authorities.replacing(name)]
     if not names:
         return {}
-    seen = {name: look(item).stores for name, item in hosts.items()}
-    found = successions(authorities, hosts, seen, issued, now(), siem_trusts)
-    return {name: found[name] for name in names}
+    observed = {name: look(item).stores for name, item in hosts.items()}
+    states = successions(authorities, hosts, observed, issued, now(), siem_trusts)
+    return {name: states[name] for name in names}

@@ -1,16 +1,16 @@
-"""How an authority is replaced while everything that it signed stays in use. Pure.
+"""Plans a CA rotation during which the CA's certificates keep working. Pure.
 
-Each authority goes its own way, and all go in the same three steps over all hosts:
+Each CA advances independently, and all use the same three steps over all hosts:
 
-1. *trust*: truststores get what is to come beside what is, and hosts whose certificates nobody
-   accepts any more get new ones with it;
-2. *issue*: one host after the other gets certificates of the new generation, which all trust;
-3. *drop*: truststores lose the old generation, of which no certificate is left.
+1. *trust*: truststores gain the new generation beside the old one. Hosts whose certificates are
+   already rejected get new ones at the same time.
+2. *issue*: one host at a time gets certificates from the new generation, which all now trust.
+3. *drop*: truststores lose the old generation, once none of its certificates is in use.
 
-Whether a step is complete is read from the hosts each time. So a run that was killed, or did not
-reach a host, is finished by any later one, and nobody is ever shown a certificate that it does not
-trust. Applications and operators are no hosts: their identities change between the first two steps,
-and both steps wait for those on record.
+Whether a step is complete is read from the hosts each time. So any later run finishes one that was
+killed or missed a host, and no peer is ever presented a certificate that it does not trust.
+Applications and operators renew their bundles between the first two steps, and the rotation waits
+for those in the list of issued certificates.
 """
 
 from __future__ import annotations
@@ -44,11 +44,12 @@ class Step(StrEnum):
 
 @dataclass(frozen=True)
 class Member:
-    """Who takes part: a host's store, or an identity outside.
+    """A host's store, a client or the SIEM, described by the generations of one CA that it relies
+    on.
 
-    ``issued_by`` is the generation that its certificate is of, 0 when it has none of this
-    authority; ``trusts`` the generations that it accepts. ``elsewhere``: it accepts authorities
-    outside in place of this one.
+    ``issued_by`` is the generation that issued its certificate, 0 if this CA did not. ``trusts``
+    are the generations that it accepts. ``elsewhere`` is whether it trusts external CAs instead of
+    this one.
     """
 
     issued_by: int
@@ -58,7 +59,7 @@ class Member:
 
 @dataclass(frozen=True)
 class Succession:
-    """One authority: its generations, and everybody who relies on them."""
+    """The stages of one CA's generations, and the stores and clients that rely on them."""
 
     stages: Mapping[int, Stage]
     stores: Mapping[Place, Member]
@@ -67,7 +68,7 @@ class Succession:
 
     @property
     def trusted(self) -> frozenset[int]:
-        """Whom every truststore must accept now."""
+        """The generations that every truststore must hold now."""
         return frozenset(
             number
             for number, stage in self.stages.items()
@@ -76,45 +77,49 @@ class Succession:
 
     @property
     def issuer(self) -> int:
-        """The generation that hosts get certificates of."""
+        """The generation that issues host certificates."""
         return max(number for number, stage in self.stages.items() if stage is Stage.ISSUING)
 
     def advance(self) -> tuple[int, Stage] | None:
-        """The next generation to reach another stage, None while somebody is not ready for it."""
+        """Return the next generation that can advance, with its new stage, or None if none is
+        ready.
+        """
         newest = max(self.stages)
-        known = all(item.elsewhere or newest in item.trusts for item in self.stores.values())
+        is_trusted = all(item.elsewhere or newest in item.trusts for item in self.stores.values())
         match self.stages.get(newest):
-            case Stage.ANNOUNCED if known:
+            case Stage.ANNOUNCED if is_trusted:
                 return newest, Stage.OFFERED
-            case Stage.OFFERED if known and not self.unaware():
+            case Stage.OFFERED if is_trusted and not self.unaware():
                 return newest, Stage.ISSUING
         for number in self._replaced():
-            everybody = (*self.stores.values(), *self.identities.values())
-            if not any(member.issued_by == number for member in everybody):
+            participants = (*self.stores.values(), *self.identities.values())
+            if not any(member.issued_by == number for member in participants):
                 return number, Stage.RETIRED
         return None
 
     def changes(self) -> Iterator[tuple[int, Stage]]:
-        """What `advance` tells, until nothing is ready any more."""
-        now = self
-        while change := now.advance():
+        """Yield every stage change that is possible now, in order, as a generation and its new
+        stage.
+        """
+        state = self
+        while change := state.advance():
             yield change
-            now = replace(now, stages={**now.stages, change[0]: change[1]})
+            state = replace(state, stages={**state.stages, change[0]: change[1]})
 
     def unaware(self) -> list[str]:
-        """Identities that would refuse a host's certificate of the newest generation."""
+        """Return the clients that would reject a host certificate from the newest generation."""
         newest = max(self.stages)
         return sorted(
             name for name, member in self.identities.items() if newest not in member.trusts
         )
 
     def behind(self, members: Mapping[M, Member]) -> list[M]:
-        """Those whose certificates are of a generation that is to go."""
+        """Return the keys of the *members* whose certificates are from a superseded generation."""
         replaced = self._replaced()
         return sorted(key for key, member in members.items() if member.issued_by in replaced)
 
     def waits_for(self) -> list[str]:
-        """Identities that have to be renewed before the replacement can go on."""
+        """Return the clients that must be renewed before the CA rotation can continue."""
         if self.stages.get(max(self.stages)) is Stage.OFFERED:
             return self.unaware()
         return self.behind(self.identities)
@@ -125,10 +130,11 @@ class Succession:
 
 @dataclass(frozen=True)
 class Forecast:
-    """What a run will do for one authority.
+    """The predicted effect of a rotation run on one CA.
 
-    ``trusted`` is whom truststores hold after a step, ``issuer`` the generation that issues, and
-    ``waits_for`` the identities that have to be renewed before it can go on.
+    ``steps`` has the stores that each step writes, and ``trusted`` the generations in truststores
+    after it. ``issuer`` is the generation that issues, and ``waits_for`` the clients that must be
+    renewed before the rotation can continue.
     """
 
     steps: Mapping[Step, frozenset[Place]]
@@ -140,10 +146,11 @@ class Forecast:
 def foresee(
     now: Succession, renew: Collection[Place], announce: bool, teach: Set[Place] = frozenset()
 ) -> Forecast:
-    """Goes through a whole run without a host.
+    """Simulate the three steps of a rotation run for one CA, without contacting a host.
 
-    :param renew: stores that get a new certificate whoever issued theirs.
-    :param teach: stores that have to accept other authorities outside than they do.
+    :param renew: stores that get a new certificate regardless of their current issuer.
+    :param teach: stores to write in the trust step in any case, such as those whose external CAs
+        change.
     """
     if announce:
         now = replace(now, stages={**now.stages, max(now.stages) + 1: Stage.ANNOUNCED})
@@ -152,7 +159,7 @@ def foresee(
         trusted[step] = now.trusted
         if step is Step.ISSUE:
             issuer = now.issuer
-            # With a certificate a store gets whom to trust.
+            # A store's truststore is rewritten together with its certificate.
             changed = {
                 place: replace(member, issued_by=issuer, trusts=now.trusted)
                 for place, member in now.stores.items()

@@ -1,7 +1,7 @@
-"""Brings back a cluster whose certificates, or the authorities themselves, have expired.
+"""Recovers a cluster whose host certificates or CAs have expired.
 
-Nobody accepts anybody any more, so there is nothing to spare: every host gets all it needs, then
-everything is restarted.
+The nodes already reject each other, so there is no availability to preserve: every host gets valid
+stores, then all services restart.
 """
 
 from __future__ import annotations
@@ -23,13 +23,13 @@ from strongbox.roles.tls.signing import sign_ca_directory
 
 
 def outlook(fleet: Fleet, serves: Callable[[], bool]) -> None:
-    """Shows once what no longer is accepted, and what will be done.
+    """Check that a recovery is needed, and print once what has expired and what will be done.
 
-    :param serves: whether the cluster serves all the same; asked when no authority has expired.
-    :raises CertificateError: when nothing has expired, the cluster serves, or the authorities here
-        are not the cluster's; nothing was changed.
+    :param serves: returns whether the cluster is still available; called only if no CA has expired.
+    :raises CertificateError: if nothing has expired, the cluster is available, or the CA directory
+        does not match the hosts. Nothing has been changed then.
     """
-    # Each host reads its own at the same time as the others; then one puts them together.
+    # All hosts read their own stores in parallel; then one of them combines the results.
     _of_host(host.name, fleet)
     once("recovery", lambda: _outlook(fleet, serves))
 
@@ -38,10 +38,10 @@ def _outlook(fleet: Fleet, serves: Callable[[], bool]) -> None:
     authorities, issued = load(fleet)
     for item in fleet.hosts.values():
         refuse_strangers(item, found(item).stores)
-    there = authorities.generations.keys()
-    expired = frozenset(name for name in there if authorities.expired(name, now()))
-    ended = [line for name in fleet.hosts for line in _of_host(name, fleet)]
-    if not expired and not ended:
+    ca_names = authorities.generations.keys()
+    expired = frozenset(name for name in ca_names if authorities.expired(name, now()))
+    expired_lines = [line for name in fleet.hosts for line in _of_host(name, fleet)]
+    if not expired and not expired_lines:
         raise CertificateError(
             "no host certificate has expired, so there is nothing to recover: run without "
             "rotate=recover to renew what is due, with no restart"
@@ -53,19 +53,19 @@ def _outlook(fleet: Fleet, serves: Callable[[], bool]) -> None:
                     "the cluster is available, and rotate=recover would restart all of it at "
                     "once. Run pyinfra INVENTORY deploys/rotate_certs.py without it, which gives "
                     "new certificates to only these:",
-                    *ended,
+                    *expired_lines,
                     "Nothing was changed on any host",
                 ]
             )
         )
     lines = [
         *(f"CA {name} has expired and is replaced" for name in sorted(expired)),
-        *ended,
+        *expired_lines,
         "every host gets valid certificates, then all services restart",
     ]
     lines += [f"expired too: {item.command}" for item in issued if item.ended(now())]
     click.echo("\n".join(["", *lines]), err=True)
-    open_keys(fleet.first, there - expired)
+    open_keys(fleet.first, ca_names - expired)
 
 
 def _of_host(name: str, fleet: Fleet) -> list[str]:
@@ -73,32 +73,37 @@ def _of_host(name: str, fleet: Fleet) -> list[str]:
 
 
 def _ended(name: str, fleet: Fleet) -> Iterator[str]:
-    """On disk, or in a process that a killed run has not restarted."""
+    """Yield a line for each missing or expired certificate in a host's keystores or on its ports.
+
+    A port can still present an expired one if a killed run did not restart the service.
+    """
     certificates = fleet.hosts[name]
     for base, store in found(certificates).stores.items():
         if certificates.stores[base].pem:
-            continue  # nobody waits for it
+            continue  # the cluster's availability does not depend on non-Java processes
         if store.leaf is None:
             yield f"{name}: {base}: there is no certificate"
         elif now() > store.leaf.not_valid_after_utc:
             yield f"{name}: {base}: expired on {store.leaf.not_valid_after_utc:%Y-%m-%d %H:%M} UTC"
-    for port, shown in served(certificates).items():
-        if shown.leaf and now() > shown.leaf.not_valid_after_utc:
+    for port, handshake in served(certificates).items():
+        if handshake.leaf and now() > handshake.leaf.not_valid_after_utc:
             yield f"{name}: port {port} presents an expired certificate"
 
 
 def write_stores(fleet: Fleet) -> None:
-    """New authorities where they have expired, and whatever each host lacks."""
+    """Replace expired CAs, then write this host's missing or invalid stores, and wait for all
+    hosts.
+    """
     certificates = fleet.hosts[host.name]
     sign_ca_directory(certificates)
     once_for_all(fleet, "TLS: replace expired CAs", replace_expired)
     barrier(name="wait for all hosts: CAs are valid", label="CAs are valid")
-    # What deploys/site.py has not made yet has no folder.
-    there = found(certificates).stores
+    # Skip non-Java stores that deploys/site.py has not created yet: their folders do not exist.
+    existing = found(certificates).stores
     stores = {
         base: store
         for base, store in certificates.stores.items()
-        if not store.pem or there[base].keystore
+        if not store.pem or existing[base].keystore
     }
     certificates = replace(certificates, stores=stores)
     key_and_trust_stores(

@@ -1,4 +1,4 @@
-"""What one run of ``deploys/rotate_certs.py`` is asked for, on its command line."""
+"""Command-line settings for one run of ``deploys/rotate_certs.py``."""
 
 from __future__ import annotations
 
@@ -109,7 +109,9 @@ class RotateSettings(RoleSettings):
 
     @property
     def left_alone(self) -> str:
-        """What rotate=leaf and rotate=ca do not touch, as the end of a sentence."""
+        """A suffix for messages, saying that rotate=leaf or rotate=ca skipped recent items; empty
+        in other modes.
+        """
         if self.rotate not in (Rotate.LEAF, Rotate.CA):
             return ""
         return (
@@ -119,4 +121,5 @@ class RotateSettings(RoleSettings):
 
     @property
     def fresh(self) -> datetime.timedelta:
+        """The age below which rotate=leaf and rotate=ca skip a certificate or CA."""
         return datetime.timedelta(minutes=self.again_after_minutes)

@@ -1,4 +1,4 @@
-"""What a rotation will do, as a table that is printed before anything happens."""
+"""Prints a rotation's planned changes as a table, before any is made."""
 
 from __future__ import annotations
 
@@ -22,7 +22,7 @@ _COLUMNS = ("step", "host", "store", "current certificate", "then", "why")
 def rows(
     decisions: Mapping[Place, Decision], forecasts: Mapping[AuthorityName, Forecast]
 ) -> Iterator[tuple[str, ...]]:
-    """A row of `_COLUMNS` for each change, in the order of work."""
+    """Yield a table row for each planned change to a store, in the order of the steps."""
     for step in Step:
         changes = [(place, name) for name, item in forecasts.items() for place in item.steps[step]]
         for place, name in sorted(changes):
@@ -76,11 +76,11 @@ def show(
     forecasts: Mapping[AuthorityName, Forecast],
     left_alone: str,
 ) -> None:
-    """Prints it on standard error, as standard output is for programs.
+    """Print the rotation's planned changes to standard error, as standard output is for programs.
 
-    :param left_alone: which certificates are not renewed though that is asked for; may be empty.
+    :param left_alone: a note on the recent certificates that are skipped; may be empty.
     """
-    # Wide enough for every row where nobody looks at a terminal.
+    # Without a terminal, use a width at which no row wraps.
     console = Console(stderr=True, highlight=False, width=None if sys.stderr.isatty() else 160)
     console.print()
     for name in sorted(announces):
@@ -97,9 +97,9 @@ def show(
     for (host, base), decision in decisions.items():
         if decision.waits:
             console.print(f"{host}: {base}: {decision.waits}", soft_wrap=True)
-    if outside := waits(forecasts):
+    if renew_commands := waits(forecasts):
         console.print("the run then stops until these clients are renewed and use their bundles:")
-        for line in outside:
+        for line in renew_commands:
             console.print(f"  {line}", markup=False, soft_wrap=True)
     if any(SIEM in forecast.waits_for for forecast in forecasts.values()):
         console.print(
