@@ -1,4 +1,4 @@
-"""Provisions Kafka and ZooKeeper so that data is encrypted everywhere it travels or rests."""
+"""Provisions Apache Kafka with pyinfra, encrypted in transit and at rest."""
 
 import gc
 import sys
@@ -6,6 +6,6 @@ import sys
 from strongbox import former_names
 
 sys.meta_path.insert(0, former_names.Finder())
-# Nearly all that a run makes lives until its end. Looking through it after every 700 new objects,
-# as Python would, takes a fifth of the time of each command's start.
+# Nearly all objects of a run live until its end. Collecting garbage after every 700 new objects,
+# Python's default, takes a fifth of each command's start-up time.
 gc.set_threshold(50_000)

@@ -1,4 +1,4 @@
-"""``python -m strongbox``, the same as the console script."""
+"""Runs the ``strongbox`` command line as ``python -m strongbox``."""
 
 from strongbox.cli import main
 

@@ -1,8 +1,9 @@
-"""Which strongbox this is: the last commit that changed its code, after the time of that (UTC).
+"""Computes strongbox's version from the time (UTC) and hash of the last commit that changed its
+code.
 
-The build asks here too, and that of the applications' library, which may have Python 3.10.
-``2026.12.22.104205+gd65b259`` needs neither a tag nor a number that somebody raises, and two
-commits of the same second differ.
+A version such as ``2026.12.22.104205+gd65b259`` needs neither a tag nor a manual increment, and
+differs for two commits of the same second. The builds of strongbox and of the applications' library
+use this module too, so it must run on Python 3.10.
 """
 
 from __future__ import annotations
@@ -18,16 +19,19 @@ from pathlib import Path
 DISTRIBUTION = "kafka-strongbox"
 UNKNOWN = "unknown"
 _ROOT = Path(__file__).resolve().parents[1]
-# `git archive` puts the commit in here.
+# `git archive` substitutes the commit's time and hash here.
 _ARCHIVED = "$Format:%ct %H$"
-# What is built and run. An operator may keep a cluster's settings in a clone.
+# Only these paths affect the version, as an operator may keep a cluster's settings in a clone.
 _CODE = ("pyproject.toml", "strongbox", "roles", "deploys", "config.py", "docs", "libraries")
 _MADE = re.compile(r"cache|\.egg-info|/build/|/target/")
 
 
 @cache
 def running() -> str:
-    """Of the code that runs: sources may have changed since they were installed."""
+    """Return the version of the running code.
+
+    In a source tree it is computed afresh, since the sources may have changed after installation.
+    """
     if (_ROOT / "deploys").exists():
         return _of_sources()
     try:
@@ -37,7 +41,9 @@ def running() -> str:
 
 
 def building() -> str:
-    """Of what setuptools builds from here. It calls this several times for one build."""
+    """Return the version of the package that setuptools is building. Called several times per
+    build.
+    """
     packed = Path("PKG-INFO")  # in an sdist
     if packed.exists():
         return str(re.findall(r"(?m)^Version: (.+)$", packed.read_text(encoding="utf-8"))[0])
@@ -45,12 +51,13 @@ def building() -> str:
 
 
 def order(version: str) -> tuple[int, ...]:
-    """Grows with versions; commits of the same second are alike. Empty for what is none.
+    """Return a sort key for `version`. Commits of the same second compare equal.
 
-    It is for what names no commit, too: a copy's files may be newer than the code in them.
+    The key is empty for an invalid version, and for one that names no commit, since a copy's files
+    may be newer than the code in them.
     """
-    found = re.fullmatch(r"(\d{1,9}(?:\.\d{1,9})*)(?:\+g[\w.]+)?", version, re.ASCII)
-    return tuple(map(int, found[1].split("."))) if found else ()
+    match = re.fullmatch(r"(\d{1,9}(?:\.\d{1,9})*)(?:\+g[\w.]+)?", version, re.ASCII)
+    return tuple(map(int, match[1].split("."))) if match else ()
 
 
 def _of_sources() -> str:
@@ -61,20 +68,27 @@ def _of_sources() -> str:
 
 
 def _of_clone() -> str:
-    """What was changed and not committed makes a later version, as of the last such change."""
-    made, commit = _git("rev-list", "--max-count=1", "--timestamp", "HEAD", "--", *_CODE).split()
+    """Return the version of a Git clone.
+
+    Uncommitted changes add ``.changed``, and advance the time to that of the newest changed file.
+    """
+    commit_time, commit = _git(
+        "rev-list", "--max-count=1", "--timestamp", "HEAD", "--", *_CODE
+    ).split()
     status = _git("status", "--porcelain", "-z", "--no-renames", "--untracked-files=all", *_CODE)
     changed = [_ROOT / line[3:] for line in status.split("\0") if line]
     times = [int(path.lstat().st_mtime) for path in changed if os.path.lexists(path)]
-    return _named(max([int(made), *times]), commit) + (".changed" if changed else "")
+    return _named(max([int(commit_time), *times]), commit) + (".changed" if changed else "")
 
 
 def _of_files() -> str:
-    """Of a copy: as of the last change to a file, but for those that builds and tools make."""
+    """Return the version of a copy without Git, from its newest file other than build output and
+    caches.
+    """
     paths = [path for name in _CODE for path in (_ROOT / name, *(_ROOT / name).rglob("*"))]
     written = [path for path in paths if not _MADE.search(str(path.relative_to(_ROOT)))]
     times = [path.lstat().st_mtime for path in written if path.is_file()]
-    # The library's copy of this module may lie anywhere.
+    # The library's copy of this module can be anywhere, with no sources around it.
     return _at(max(times, default=Path(__file__).lstat().st_mtime)) + "+changed"
 
 
@@ -84,16 +98,20 @@ def _named(made: int | str, commit: str) -> str:
 
 def _at(second: float) -> str:
     parts = time.strftime("%Y %m %d %H%M%S", time.gmtime(second)).split()
-    # Without leading zeros, as installers write it.
+    # Without leading zeros, as installers normalise it.
     return ".".join(str(int(part)) for part in parts)
 
 
 def _git(*words: str) -> str:
-    """Of the clone itself, whoever owns it: its code runs in any case."""
-    where = (f"--git-dir={_ROOT / '.git'}", f"--work-tree={_ROOT}", "--no-optional-locks")
-    # No process gets the operator's passphrase.
-    kept = {name: os.environ[name] for name in ("PATH", "HOME") if name in os.environ}
+    """Run git on this clone and return its output.
+
+    The repository is named explicitly, which skips git's ownership check: its code is running
+    anyway.
+    """
+    repo_options = (f"--git-dir={_ROOT / '.git'}", f"--work-tree={_ROOT}", "--no-optional-locks")
+    # A minimal environment, so that git never inherits the CA passphrase.
+    environment = {name: os.environ[name] for name in ("PATH", "HOME") if name in os.environ}
     return subprocess.run(
-        ["git", *where, *words], cwd=_ROOT, env=kept, capture_output=True, check=True,
+        ["git", *repo_options, *words], cwd=_ROOT, env=environment, capture_output=True, check=True,
         encoding="utf-8", errors="surrogateescape",
     ).stdout  # fmt: skip

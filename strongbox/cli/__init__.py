@@ -1,4 +1,4 @@
-"""The ``strongbox`` command: what an operator does beside ``pyinfra INVENTORY DEPLOY``."""
+"""The ``strongbox`` command line: registers all subcommands, and defines the smaller ones."""
 
 from __future__ import annotations
 
@@ -111,20 +111,20 @@ def drift(inventory: str, deploy: str, quiet: bool) -> None:
       0 6 * * *  cd /etc/kafka && .venv/bin/strongbox drift inventories/prod.py deploys/site.py -q
     """
     try:
-        found, said = drifting.compare(inventory, deploy)
+        drifts, dry_run_output = drifting.compare(inventory, deploy)
     except drifting.DriftUnknown as error:
         click.echo(f"strongbox: could not check for drift: {error}", err=True)
         sys.exit(COULD_NOT_TELL)
-    if not found:
+    if not drifts:
         if not quiet:
-            click.echo(said, err=True, nl=False)
+            click.echo(dry_run_output, err=True, nl=False)
             click.echo("in sync: every host is as declared")
         sys.exit(IN_STEP)
-    click.echo(said, nl=False)
-    for item in found:
-        if item.operation not in said:  # pyinfra was told to print in its own way
-            click.echo(step(item.operation, item.hosts, {}))
-    click.echo(f"drift: {counted(len(found), 'step')} would change something")
+    click.echo(dry_run_output, nl=False)
+    for change in drifts:
+        if change.operation not in dry_run_output:  # pyinfra's own output format omits the step
+            click.echo(step(change.operation, change.hosts, {}))
+    click.echo(f"drift: {counted(len(drifts), 'step')} would change something")
     sys.exit(DRIFTED)
 
 
@@ -147,10 +147,8 @@ def prove(inventory: str, confirm: str) -> None:
     Example:
       strongbox prove inventories/staging.py --confirm staging
     """
-    words = [inventory, "deploys/prove.py", "--data", f"evidence_prove={confirm}"]
-    sys.exit(
-        subprocess.run([sys.executable, "-m", "pyinfra", "-y", *words], check=False).returncode
-    )
+    argv = [inventory, "deploys/prove.py", "--data", f"evidence_prove={confirm}"]
+    sys.exit(subprocess.run([sys.executable, "-m", "pyinfra", "-y", *argv], check=False).returncode)
 
 
 _words = click.argument("words", nargs=-1, metavar="[WORD]...")
@@ -176,15 +174,19 @@ def settings(markdown: bool, words: Sequence[str]) -> None:
         _print_page(reference.markdown, words)
         return
     rows = [item for row in reference.rows() for item in row.with_nested()]
-    named = [item for row in rows if row.is_called(" ".join(words)) for item in row.with_nested()]
-    found = named or sorted(
+    exact_matches = [
+        item for row in rows if row.is_called(" ".join(words)) for item in row.with_nested()
+    ]
+    matches = exact_matches or sorted(
         search.matching(rows, words, lambda row: row.searched),
         key=lambda row: not any(search.pattern(word).search(row.key) for word in words),
     )
-    if not found:
+    if not matches:
         raise _nothing_found("setting", words)
     width = min(shutil.get_terminal_size().columns, 100)
-    click.echo("\n\n".join([counted(len(found), "setting"), *(row.text(width) for row in found)]))
+    click.echo(
+        "\n\n".join([counted(len(matches), "setting"), *(row.text(width) for row in matches)])
+    )
 
 
 @main.command()
@@ -206,10 +208,12 @@ def commands(markdown: bool, words: Sequence[str]) -> None:
         _print_page(lambda: command_reference.markdown(main), words)
         return
     entries = [*command_reference.deploys(), *command_reference.commands(main)[1:]]
-    found = search.matching(entries, words, lambda entry: entry.searched)
-    if not found:
+    matches = search.matching(entries, words, lambda entry: entry.searched)
+    if not matches:
         raise _nothing_found("command", words)
-    Console().print(table(("command", "purpose"), ((it.name, it.summary) for it in found)))
+    Console().print(
+        table(("command", "purpose"), ((command.name, command.summary) for command in matches))
+    )
 
 
 def _print_page(page: Callable[[], str], words: Sequence[str]) -> None:
@@ -231,13 +235,16 @@ def _list(
     rows: Sequence[Sequence[str]],
     words: Sequence[str],
 ) -> None:
+    """Print a table of the `rows` that match the search `words`, or the whole page if `markdown` is
+    set.
+    """
     if markdown:
         _print_page(page, words)
         return
-    found = [row for row in rows if words == (row[0],)] or search.matching(rows, words, " ".join)
-    if not found:
+    matches = [row for row in rows if words == (row[0],)] or search.matching(rows, words, " ".join)
+    if not matches:
         raise _nothing_found(heads[0], words)
-    Console().print(table(heads, found))
+    Console().print(table(heads, matches))
 
 
 @main.command()
@@ -365,15 +372,15 @@ def _show_authorities(authorities: authority.Authorities, settings: TlsSettings)
     now = datetime.datetime.now(datetime.UTC)
     rows = [
         (
-            item.certificate.subject.rfc4514_string(),
-            item.stage.name.lower(),
-            str((item.certificate.not_valid_after_utc - now).days),
-            stores.fingerprint(item.certificate),
+            entry.certificate.subject.rfc4514_string(),
+            entry.stage.name.lower(),
+            str((entry.certificate.not_valid_after_utc - now).days),
+            stores.fingerprint(entry.certificate),
         )
-        for item in authorities.all()
+        for entry in authorities.all()
     ]
-    shown = table(("subject", "stage", "days left", "sha256"), rows)
-    Console(highlight=False, width=140).print(shown)
-    for item in authorities.all():
-        if held := item.reference:
-            click.echo(f"{item.id}: key {held.name} in {held.place(settings.ca_key_services)}")
+    ca_table = table(("subject", "stage", "days left", "sha256"), rows)
+    Console(highlight=False, width=140).print(ca_table)
+    for entry in authorities.all():
+        if ref := entry.reference:
+            click.echo(f"{entry.id}: key {ref.name} in {ref.place(settings.ca_key_services)}")

@@ -1,4 +1,4 @@
-"""``strongbox access``: who gets in, and what each may do, for an auditor."""
+"""``strongbox access``: lists principals with their authentication methods, ACLs and quotas."""
 
 from __future__ import annotations
 
@@ -49,72 +49,78 @@ def access(inventory: str, as_json: bool, used: bool) -> None:
         return
     now = datetime.datetime.now(datetime.UTC)
     try:
-        cluster, found = access.look(inventory, now)
+        cluster, principals = access.look(inventory, now)
     except OperatorError as error:
         raise OneLine(f"could not list principals: {error}") from None
     if as_json:
         at = now.isoformat(timespec="seconds")
-        said = {"cluster": cluster, "at": at, "access": [*map(asdict, found)]}
-        click.echo(json.dumps(said, indent=2, default=datetime.datetime.isoformat))
+        report = {"cluster": cluster, "at": at, "access": [*map(asdict, principals)]}
+        click.echo(json.dumps(report, indent=2, default=datetime.datetime.isoformat))
         return
-    _console(sys.stdout).print(table(found))
+    _console(sys.stdout).print(table(principals))
 
 
 def show_used(inventory: str, plaintext: bool = False) -> None:
-    """Prints who uses the cluster, and then, as Python has it, what each needs.
+    """Print a table of the applications that use the cluster, then the ACLs they need as a Python
+    setting.
 
-    :param plaintext: only of those whose connections are not encrypted.
+    :param plaintext: include only applications whose connections are not encrypted.
     """
     from strongbox.running import access
 
-    found = access.used(inventory, plaintext)
-    for line in found.unknown:
+    usage = access.used(inventory, plaintext)
+    for line in usage.unknown:
         click.echo(line, err=True)
     rows = [
-        (name, *map(_few, ({item.address for item in uses}, {item.client for item in uses},
-                           {item.library for item in uses})), when(max(uses).last))
-        for name, uses in found.applications.items()
+        (name, *map(_few, ({use.address for use in uses}, {use.client for use in uses},
+                           {use.library for use in uses})), when(max(uses).last))
+        for name, uses in usage.applications.items()
     ]  # fmt: skip
     heads = ("application", "from", "client id", "library", "last seen")
     _console(sys.stderr).print(
-        f"recorded since {when(found.since)}",
+        f"recorded since {when(usage.since)}",
         *([command.table(heads, rows)] if rows else ["nobody"]),
     )
-    for line in found.locked_out:
+    for line in usage.locked_out:
         click.echo(line, err=True)
     lines = (
         f"    {json.dumps(name)}: {json.dumps(needed(name, uses))},\n"
-        for name, uses in found.applications.items()
+        for name, uses in usage.applications.items()
     )
-    click.echo(f"{found.setting} = {{\n{''.join(lines)}}}")
+    click.echo(f"{usage.setting} = {{\n{''.join(lines)}}}")
 
 
 def _console(to: TextIO) -> Console:
-    # Wide enough for every row where nobody looks at a terminal.
+    # Without a terminal, use a width that fits every row.
     width = None if to.isatty() else 160
-    # Anybody may have named a group or topic.
+    # No markup: clients choose the names of groups and topics.
     return Console(file=to, highlight=False, markup=False, emoji=False, width=width)
 
 
 def _few(texts: set[str]) -> str:
-    shown = sorted(filter(None, texts))
-    return "\n".join([*shown[:_SHOWN], *([f"{len(shown) - _SHOWN} more"] * (len(shown) > _SHOWN))])
+    """Return the first few non-empty `texts`, sorted and one per line, followed by a count of the
+    rest.
+    """
+    ordered = sorted(filter(None, texts))
+    return "\n".join(
+        [*ordered[:_SHOWN], *([f"{len(ordered) - _SHOWN} more"] * (len(ordered) > _SHOWN))]
+    )
 
 
 def table(found: Iterable[Holder]) -> Table:
     heads = ("principal", "authentication", "listener", "renewed", "expires", "ACLs", "quotas", "")
     rows = (
         (
-            item.name,
-            "\n".join(way.by for way in item.ways_in),
-            "\n".join(way.listener for way in item.ways_in),
-            "\n".join(_day(way.renewed) for way in item.ways_in),
-            "\n".join(_day(way.until) for way in item.ways_in),
-            "\n".join(item.rights),
-            "\n".join(item.quotas),
-            item.problem,
+            principal.name,
+            "\n".join(method.by for method in principal.ways_in),
+            "\n".join(method.listener for method in principal.ways_in),
+            "\n".join(_day(method.renewed) for method in principal.ways_in),
+            "\n".join(_day(method.until) for method in principal.ways_in),
+            "\n".join(principal.rights),
+            "\n".join(principal.quotas),
+            principal.problem,
         )
-        for item in found
+        for principal in found
     )
     return command.table(heads, rows)
 

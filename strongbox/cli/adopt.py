@@ -1,4 +1,4 @@
-"""`strongbox adopt`: what it takes to have a cluster that somebody else installed."""
+"""``strongbox adopt``: inspects an existing cluster and prints the settings for taking it over."""
 
 from __future__ import annotations
 
@@ -15,7 +15,7 @@ from strongbox.running import adopt as adopting
 from strongbox.running.joining import classes, declared, exposed, in_the_way
 from strongbox.running.lines import counted, duration
 
-_NEW = 3  # brokers, for the estimate
+_NEW = 3  # for the estimate of the takeover's duration
 _COPIES = KafkaSettings.model_fields["default_replication_factor"].default
 _RATE = MoveSettings.model_fields["throughput_mib"].default
 
@@ -49,35 +49,36 @@ def adopt(servers: str, topics: bool, applications: str | None) -> None:
         raise click.UsageError(
             "give HOST:PORT of a broker of the existing cluster, such as kafka1.example:9092"
         )
-    found = adopting.look(servers)
-    mib = found.size / (1 << 20)
+    old = adopting.look(servers)
+    mib = old.size / (1 << 20)
     click.echo(
-        f"{counted(len(found.brokers), 'broker')}, {counted(len(found.settings), 'topic')} with "
+        f"{counted(len(old.brokers), 'broker')}, {counted(len(old.settings), 'topic')} with "
         f"{mib / 1024:.1f} GiB, before replication",
         err=True,
     )
     if topics:
-        text, left = found.declaration()
-        left += filter(None, [found.hidden])
-    elif problems := [*in_the_way(found.brokers), *filter(None, [found.refused, found.hidden])]:
+        text, notes = old.declaration()
+        notes += filter(None, [old.hidden])
+    elif problems := [*in_the_way(old.brokers), *filter(None, [old.refused, old.hidden])]:
         raise OperatorError("\n".join(problems))
     else:
-        settings, senders = declared(found.brokers).items(), min(_NEW, len(found.brokers))
+        settings, senders = declared(old.brokers).items(), min(_NEW, len(old.brokers))
         text = "".join(f"{name} = {_python(value)}\n" for name, value in settings)
-        left = [
+        notes = [
             f"copying {_COPIES} replicas to {_NEW} new brokers takes about "
             f"{duration(mib * _COPIES / senders / _RATE)} (move_throughput_mib {_RATE})",
-            *found.down,
-            *weaker(found.settings),
-            *classes(found.brokers),
-            *exposed(found.brokers),
+            *old.down,
+            *weaker(old.settings),
+            *classes(old.brokers),
+            *exposed(old.brokers),
         ]
-    for line in left:
+    for line in notes:
         click.echo(f"  {line}", err=True)
     click.echo(text, nl=False)
 
 
 def _python(value: object) -> str:
+    """Return `value` as Python source, with one line for each entry of a dictionary."""
     if not isinstance(value, dict):
         return repr(value)
     lines = (f"    {json.dumps(key)}: {item!r},\n" for key, item in value.items())

@@ -1,4 +1,4 @@
-"""``strongbox audit``: who read, wrote and changed what, as the hosts have recorded it."""
+"""``strongbox audit``: searches the audit log and verifies its hash chains."""
 
 from __future__ import annotations
 
@@ -39,7 +39,9 @@ _HEADS = ("time (UTC)", "who", "what", "client", "server")
 
 
 class _Moment(click.ParamType[int]):
-    """A day, a minute, or how long ago; as milliseconds since 1970."""
+    """A click parameter type that converts a date, a time or an age (``12h``) to epoch
+    milliseconds.
+    """
 
     name = "time"
 
@@ -108,37 +110,37 @@ def audit(
             "--until is before --since, which is 1d by default on hosts: give an earlier --since, "
             "or a later --until"
         )
-    wanted = Wanted(who, what, start, until or Wanted.until, refused, changes)
-    found, all_told = _told(
+    event_filter = Wanted(who, what, start, until or Wanted.until, refused, changes)
+    results, all_answered = _told(
         files, inventory,
-        lambda: select(read_exports(files), asdict(wanted), most),
-        lambda asked, inventory: asked.found(inventory, wanted, most),
+        lambda: select(read_exports(files), asdict(event_filter), most),
+        lambda asked, inventory: asked.found(inventory, event_filter, most),
     )  # fmt: skip
-    seen = [line for item in found.values() for line in item.lines]
+    events = [line for result in results.values() for line in result.lines]
     if as_json:
-        # Anything but a terminal gets the exact text, which the hashes cover.
-        shown = map(_escaped, seen) if sys.stdout.isatty() else seen
-        click.echo("".join(f"{line}\n" for line in shown), nl=False, color=True)
-    elif seen:
-        # Wide enough for every row where nobody looks at a terminal.
+        # Pipes and files get the exact text, which the hashes cover.
+        printable = map(_escaped, events) if sys.stdout.isatty() else events
+        click.echo("".join(f"{line}\n" for line in printable), nl=False, color=True)
+    elif events:
+        # Without a terminal, use a width that fits every row.
         width = None if sys.stdout.isatty() else 200
         # Clients choose topic names and client IDs.
         console = Console(highlight=False, markup=False, emoji=False, width=width)
-        console.print(table(_HEADS, ([*map(visible, row)] for row in records.rows(seen))))
-    if not seen:
+        console.print(table(_HEADS, ([*map(visible, row)] for row in records.rows(events))))
+    if not events:
         period = " in the last day: use --since to search further back" if is_last_day else ""
         _warn(f"no matching audit events{period}")
-    for name, item in found.items():
-        if item.left_out:
-            _warn(f"{name}: {item.left_out:,} older events omitted: raise --most")
-        if item.strange:
-            _warn(f"{name}: {item.strange:,} lines are not audit events, and were not searched")
-        for folder in item.empty:
+    for name, result in results.items():
+        if result.left_out:
+            _warn(f"{name}: {result.left_out:,} older events omitted: raise --most")
+        if result.strange:
+            _warn(f"{name}: {result.strange:,} lines are not audit events, and were not searched")
+        for folder in result.empty:
             _warn(_no_events(name, folder))
-        for loss in (*item.losses, *item.deleted):
+        for loss in (*result.losses, *result.deleted):
             _warn(f"the result may be incomplete: {records.describe_loss(loss)}")
-    is_partial = not all_told or any(item.empty for item in found.values())
-    if is_partial or (not seen and any(item.strange for item in found.values())):
+    is_partial = not all_answered or any(result.empty for result in results.values())
+    if is_partial or (not events and any(result.strange for result in results.values())):
         sys.exit(COULD_NOT_TELL)
 
 
@@ -150,7 +152,9 @@ def _no_events(host: str, folder: str) -> str:
 
 
 def _escaped(line: str) -> str:
-    """Return the same JSON value, with escapes for what does not print."""
+    """Return a line of JSON with its unprintable characters escaped. The JSON value stays
+    the same.
+    """
     return "".join(it if it.isprintable() else json.dumps(it)[1:-1] for it in line)
 
 
@@ -192,33 +196,35 @@ def check_(
       strongbox audit check siem-export.jsonl --against checkpoints.txt
     """
     assert context.parent is not None
-    # A new checkpoint replaces the one before it, which must not happen unchecked.
+    # A saved checkpoint supersedes the previous one, so verify against that one first.
     if not against and save and save.is_file() and save.stat().st_size:
         against = save
     checkpoints = _read_checkpoints(against) if against else {}
-    found, all_told = _told(
+    results, all_answered = _told(
         files, inventory or context.parent.params["inventory"],
         lambda: check_export(read_exports(files), checkpoints),
         lambda asked, inventory: asked.checked(inventory, checkpoints),
     )  # fmt: skip
-    servers = [server for item in found.values() for server in item.servers]
+    servers = [server for result in results.values() for server in result.servers]
     if not servers:
         raise OneLine(
             "no audit events found: check that the files are exports of the audit log, or that the "
             "hosts write one (see `strongbox help audit`)"
         )
-    unknown = _unchecked(found, checkpoints)
+    unknown = _unchecked(results, checkpoints)
     lines = [line for server in servers for line in records.checked(server)]
-    strange = [
-        f"{name}: {item.strange:,} lines are not audit events, and were not checked"
-        for name, item in found.items()
-        if item.strange
+    foreign_line_warnings = [
+        f"{name}: {result.strange:,} lines are not audit events, and were not checked"
+        for name, result in results.items()
+        if result.strange
     ]
-    for line in (*lines, *strange, *unknown):
+    for line in (*lines, *foreign_line_warnings, *unknown):
         click.echo(visible(line))
-    if strange or any(not (it.is_intact or it.is_reformatted) for it in servers):
+    if foreign_line_warnings or any(
+        not (chain.is_intact or chain.is_reformatted) for chain in servers
+    ):
         sys.exit(DRIFTED)
-    if unknown or not all_told:
+    if unknown or not all_answered:
         sys.exit(COULD_NOT_TELL)
     if not against and not save:
         _warn("the newest events could be changed or removed unnoticed: see --save and --against")
@@ -237,35 +243,35 @@ def check_(
 
 def _read_checkpoints(path: Path) -> Checkpoints:
     try:
-        found = by_log(parse_checkpoints(decode(path.read_bytes())))
+        checkpoints = by_log(parse_checkpoints(decode(path.read_bytes())))
     except (OSError, ValueError) as error:
         reason = getattr(error, "strerror", None) or "it is damaged, or not a checkpoint file"
         raise OneLine(
             f"the checkpoints in {path} cannot be read: {reason}; give --against a file that "
             "`strongbox audit check --save` wrote"
         ) from None
-    if not found:
+    if not checkpoints:
         raise OneLine(f"--against: {path} has no checkpoints: create it with --save")
-    return found
+    return checkpoints
 
 
 def _unchecked(found: Mapping[str, Checked], checkpoints: Checkpoints) -> list[str]:
     """Return a line for each host, chain or checkpoint that could not be checked."""
     lines, missing = list[str](), set(checkpoints)
-    for name, item in found.items():
-        lines += (_no_events(name, folder) for folder in item.empty)
-        if not item.servers and not item.empty:
+    for name, result in found.items():
+        lines += (_no_events(name, folder) for folder in result.empty)
+        if not result.servers and not result.empty:
             lines.append(f"{name}: no audit events found: see `strongbox help audit`")
-        if any(server.is_reformatted and not server.is_intact for server in item.servers):
+        if any(server.is_reformatted and not server.is_intact for server in result.servers):
             lines.append(
                 f"{name}: the receiver has reformatted the events, so their hashes cannot be "
                 f"checked: export their original text ({ORIGINAL_FIELDS})"
             )
-        missing -= {server.name for server in item.servers}
+        missing -= {server.name for server in result.servers}
         lines += (
             f"{server.name}: the events begin after the checkpoint at event {server.checkpoint}: "
             "use a newer checkpoint, or an export that includes it"
-            for server in item.servers
+            for server in result.servers
             if server.compared == BEGINS_AFTER
         )
     return [
@@ -284,7 +290,12 @@ def _told(
     read: Callable[[], T],
     ask: Callable[[Any, str], Mapping[str, T | Exception]],
 ) -> tuple[dict[str, T], bool]:
-    """Return the result for the files or for each host, and whether all hosts answered."""
+    """Run an audit query on `files`, or on the inventory's hosts if no files are given.
+
+    :param read: runs the query on the files.
+    :param ask: runs the query on the hosts, given the query module and the inventory's path.
+    :return: the results by host name or file names, and whether all hosts answered.
+    """
     if files:
         return {", ".join(map(str, files)): read()}, True
     if inventory is None:
@@ -294,14 +305,14 @@ def _told(
         )
     from strongbox.running import audit as asked
 
-    told, silent = {}, []
-    for name, item in ask(asked, inventory).items():
-        if isinstance(item, Exception):
-            silent.append(f"{name}: audit log could not be read: {item}")
+    results, errors = {}, []
+    for name, result in ask(asked, inventory).items():
+        if isinstance(result, Exception):
+            errors.append(f"{name}: audit log could not be read: {result}")
         else:
-            told[name] = item
-    if silent and not told:
-        raise OneLine("\n".join(silent))
-    for line in silent:
+            results[name] = result
+    if errors and not results:
+        raise OneLine("\n".join(errors))
+    for line in errors:
         click.echo(line, err=True)
-    return told, not silent
+    return results, not errors

@@ -1,4 +1,4 @@
-"""`strongbox ca policy`: prints the permissions that the CA keys' service has to grant."""
+"""``strongbox ca policy``: prints the access policies for the service that stores the CA keys."""
 
 from __future__ import annotations
 

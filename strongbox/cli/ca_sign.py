@@ -1,4 +1,4 @@
-"""`strongbox ca sign`: signs what an operator has changed by hand in the CA directory."""
+"""``strongbox ca sign``: signs manual changes to the CA directory."""
 
 from __future__ import annotations
 
@@ -29,31 +29,45 @@ def ca_sign(inventory: str, yes: bool) -> None:
     cluster = declared(inventory)
     issuer = Issuer.of(cluster.shared.tls, cluster.name)
     manifests = [_read(issuer, name) for name in issuer.authorities.generations]
-    listed = [(item, item.contents | item.outputs()) for item in manifests]
-    due = [(item, new) for item, new in listed if not item.signed or item.signed.entries != {*new}]
-    if not due:
+    listed = [
+        (ca_manifest, ca_manifest.contents | ca_manifest.outputs()) for ca_manifest in manifests
+    ]
+    outdated = [
+        (ca_manifest, new)
+        for ca_manifest, new in listed
+        if not ca_manifest.signed or ca_manifest.signed.entries != {*new}
+    ]
+    if not outdated:
         click.echo(f"nothing to do: {issuer.authorities.folder} is signed")
         return
-    for item, entries in due:
-        added = [it for it in item.trusted if item.unsigned(manifest.generation_entries(it))]
-        for generation in (*item.signers, *added):
-            item.prove_key(generation, issuer.keyring)
-        click.echo(f"{item.path}:")
-        for text in item.unsigned(entries):
+    for ca_manifest, entries in outdated:
+        added = [
+            it
+            for it in ca_manifest.trusted
+            if ca_manifest.unsigned(manifest.generation_entries(it))
+        ]
+        for generation in (*ca_manifest.signers, *added):
+            ca_manifest.prove_key(generation, issuer.keyring)
+        click.echo(f"{ca_manifest.path}:")
+        for text in ca_manifest.unsigned(entries):
             click.echo(f"  + {text}")
-        for entry in sorted(item.signed.entries - entries.keys() if item.signed else ()):
+        for entry in sorted(
+            ca_manifest.signed.entries - entries.keys() if ca_manifest.signed else ()
+        ):
             click.echo(f"  - {entry}")
     if not (yes or click.confirm("Sign these changes?")):
         raise OneLine(
             "nothing was signed, as the changes were not confirmed: run again and answer y"
         )
-    for item, entries in due:
-        item.write(entries, map(issuer.keyring.key, item.signers))
+    for ca_manifest, entries in outdated:
+        ca_manifest.write(entries, map(issuer.keyring.key, ca_manifest.signers))
     click.echo(f"signed: commit {issuer.authorities.folder}")
 
 
 def _read(issuer: Issuer, name: AuthorityName) -> Manifest:
-    """Return a CA's manifest. An invalid one counts as none, so that everything is listed."""
+    """Return a CA's manifest. An invalid one is treated as unsigned, so that all entries are
+    listed.
+    """
     manifest.refuse_reversed_rotation(issuer.authorities, name)
     try:
         return manifest.read(issuer.authorities, name, issuer.now)

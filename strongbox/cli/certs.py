@@ -1,4 +1,4 @@
-"""``strongbox certs`` and ``revoke``: how long certificates last, and how one ends at once."""
+"""``strongbox certs`` and ``strongbox revoke``: list certificate expiry, and block a principal."""
 
 from __future__ import annotations
 
@@ -57,29 +57,29 @@ def certs(inventory: str, as_json: bool, prometheus: Path | None, quiet: bool) -
     from strongbox.running import certs
 
     try:
-        found = certs.look(inventory, datetime.datetime.now(datetime.UTC))
+        overview = certs.look(inventory, datetime.datetime.now(datetime.UTC))
     except OperatorError as error:
         raise OneLine(f"could not check certificates: {error}") from None
     if prometheus:
         try:
-            certs_report.write(prometheus, certs_report.metrics(found))
+            certs_report.write(prometheus, certs_report.metrics(overview))
         except OSError as error:
             raise OneLine(
                 f"{prometheus}: {error.strerror}: give --prometheus a file in a writable directory"
             ) from None
-    code = DRIFTED if found.problems else COULD_NOT_TELL if found.unknown else IN_STEP
+    code = DRIFTED if overview.problems else COULD_NOT_TELL if overview.unknown else IN_STEP
     if as_json:
-        click.echo(told(certs_report.as_json(found)))
+        click.echo(told(certs_report.as_json(overview)))
     elif code != IN_STEP or not quiet:
-        # A company names its authority as it likes.
+        # No markup: the name of an external CA can contain any character.
         console = Console(
             highlight=False, markup=False, emoji=False, soft_wrap=True,
-            width=None if sys.stdout.isatty() else 160,  # such as for a mail
+            width=None if sys.stdout.isatty() else 160,  # for example in cron mail
         )  # fmt: skip
-        console.print(certs_report.table(found))
-        for remedy in certs_report.remedies(found):
+        console.print(certs_report.table(overview))
+        for remedy in certs_report.remedies(overview):
             console.print(f"to do: {told(remedy)}")
-    for host, reason in found.unknown.items():
+    for host, reason in overview.unknown.items():
         click.echo(f"strongbox: could not check certificates: {host}: {reason}", err=True)
     sys.exit(code)
 
@@ -115,8 +115,8 @@ def revoke(inventory: str, name: str, operator: bool, dry: bool, lift: bool) -> 
         if not was_revoked:
             click.echo(f"{principal} is not revoked; nothing was changed")
             return
-        said = "would no longer be" if dry else "is no longer"
-        click.echo(f"{principal} {said} revoked: all its valid credentials work again")
+        verb = "would no longer be" if dry else "is no longer"
+        click.echo(f"{principal} {verb} revoked: all its valid credentials work again")
         if not dry:
             click.echo(f"commit {FILE}: a deploy from an older copy revokes it again")
         return
@@ -127,16 +127,16 @@ def revoke(inventory: str, name: str, operator: bool, dry: bool, lift: bool) -> 
             f"the revocation of {name} did not finish, so it may still have access: {error}; "
             "run the same command again, and if the error names a file, check its permissions first"
         ) from None
-    said = "would be denied" if dry else "is denied"
+    verb = "would be denied" if dry else "is denied"
     scope = "everything"
     if done.unchecked:
         scope += (
             f", unless it is a super user on {', '.join(done.unchecked)}, which did not answer: "
             "run this again when all hosts are reachable"
         )
-    click.echo(f"{done.principal} {said if done.changed else 'was denied already'}: {scope}")
+    click.echo(f"{done.principal} {verb if done.changed else 'was denied already'}: {scope}")
     if done.workers:
-        click.echo(f"it {said} at the Connect REST API of {', '.join(done.workers)}")
+        click.echo(f"it {verb} at the Connect REST API of {', '.join(done.workers)}")
     if not dry:
         click.echo(f"commit the revocation list, {FILE} in the cluster's CA folder")
     click.echo("next, to give its owner new credentials:")

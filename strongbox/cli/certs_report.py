@@ -1,4 +1,7 @@
-"""The certificates of a cluster as a table, as JSON and as metrics. Pure, but for one file."""
+"""Formats a cluster's certificate overview as a table, JSON or Prometheus metrics.
+
+Pure, except for `write`.
+"""
 
 from __future__ import annotations
 
@@ -18,10 +21,10 @@ _METRIC = "strongbox_certificate"
 
 
 def table(overview: Overview) -> Table:
-    shown = Table("host", "kind", "certificate", "issued by", "days left", "", box=None,
+    result = Table("host", "kind", "certificate", "issued by", "days left", "", box=None,
                   pad_edge=False)  # fmt: skip
     for entry in overview.entries:
-        shown.add_row(
+        result.add_row(
             entry.host or "-",
             str(entry.kind),
             entry.name,
@@ -29,11 +32,11 @@ def table(overview: Overview) -> Table:
             str(_days_left(entry.certificate, overview)) if entry.certificate else "",
             entry.problem,
         )
-    return shown
+    return result
 
 
 def remedies(overview: Overview) -> list[str]:
-    """What to do about all problems, each command once."""
+    """Return the fixes for all certificate problems in `overview`, without duplicates."""
     return list(dict.fromkeys(entry.remedy for entry in overview.problems))
 
 
@@ -54,9 +57,9 @@ def as_json(overview: Overview) -> str:
 
 
 def _json(entry: Entry, overview: Overview) -> dict[str, Any]:
-    about: dict[str, Any] = {}
+    details: dict[str, Any] = {}
     if certificate := entry.certificate:
-        about = {
+        details = {
             "subject": certificate.subject.rfc4514_string(),
             "issuer": certificate.issuer.rfc4514_string(),
             "serial": f"{certificate.serial_number:x}",
@@ -69,7 +72,7 @@ def _json(entry: Entry, overview: Overview) -> dict[str, Any]:
         "kind": str(entry.kind),
         "host": entry.host,
         "name": entry.name,
-        **about,
+        **details,
         "renew_from": entry.renew_from and entry.renew_from.isoformat(timespec="seconds"),
         "problem": entry.problem,
         "remedy": entry.remedy,
@@ -77,43 +80,53 @@ def _json(entry: Entry, overview: Overview) -> dict[str, Any]:
 
 
 def metrics(overview: Overview) -> str:
-    """In Prometheus' text format. Labels stay the same when a certificate is renewed."""
-    own = {"cluster": overview.cluster}
+    """Return the certificate overview as metrics in Prometheus' text format.
+
+    The labels stay the same when a certificate is renewed.
+    """
+    cluster_label = {"cluster": overview.cluster}
     hosts = {entry.host for entry in overview.entries if entry.host} | overview.unknown.keys()
-    places = [
-        ({**own, "kind": str(entry.kind), "host": entry.host, "name": entry.name}, entry)
+    labelled = [
+        ({**cluster_label, "kind": str(entry.kind), "host": entry.host, "name": entry.name}, entry)
         for entry in overview.entries
     ]
-    ends = [(labels, item.certificate) for labels, item in places if item.certificate]
-    due = [(labels, item.renew_from) for labels, item in places if item.renew_from]
-    found = [
+    certificates = [(labels, item.certificate) for labels, item in labelled if item.certificate]
+    renewals = [(labels, item.renew_from) for labels, item in labelled if item.renew_from]
+    lines = [
         *_gauge(
             "not_after_timestamp_seconds",
             "When the certificate expires.",
-            ((labels, item.not_valid_after_utc.timestamp()) for labels, item in ends),
+            ((labels, item.not_valid_after_utc.timestamp()) for labels, item in certificates),
         ),
         *_gauge(
             "renewal_timestamp_seconds",
             "When the certificate becomes due for renewal.",
-            ((labels, moment.timestamp()) for labels, moment in due),
+            ((labels, moment.timestamp()) for labels, moment in renewals),
         ),
         *_gauge(
             "port_differs",
             "1 when a port presents or trusts certificates other than those on disk.",
-            ((labels, bool(entry.problem)) for labels, entry in places if entry.kind is Kind.PORT),
+            (
+                (labels, bool(entry.problem))
+                for labels, entry in labelled
+                if entry.kind is Kind.PORT
+            ),
         ),
         *_gauge(
             "host_readable",
             "0 when a host, or one of its ports, did not answer.",
-            (({**own, "host": host}, host not in overview.unknown) for host in sorted(hosts)),
+            (
+                ({**cluster_label, "host": host}, host not in overview.unknown)
+                for host in sorted(hosts)
+            ),
         ),
         *_gauge(
             "check_timestamp_seconds",
             "When the certificates were checked.",
-            [(own, overview.at.timestamp())],
+            [(cluster_label, overview.at.timestamp())],
         ),
     ]
-    return "".join(f"{line}\n" for line in found)
+    return "".join(f"{line}\n" for line in lines)
 
 
 def _gauge(
@@ -123,10 +136,12 @@ def _gauge(
     yield f"# TYPE {_METRIC}_{name} gauge"
     samples: dict[str, int] = {}
     for labels, value in values:
-        words = ",".join(f'{key}="{_escaped(text)}"' for key, text in labels.items())
-        # A company's authority and its successor may have one name: the one that lasts counts.
-        samples[words] = max(int(value), samples.get(words, 0))
-    yield from (f"{_METRIC}_{name}{{{words}}} {value}" for words, value in samples.items())
+        label_text = ",".join(f'{key}="{_escaped(text)}"' for key, text in labels.items())
+        # An external CA and its successor can have the same name: report the later time.
+        samples[label_text] = max(int(value), samples.get(label_text, 0))
+    yield from (
+        f"{_METRIC}_{name}{{{label_text}}} {value}" for label_text, value in samples.items()
+    )
 
 
 def _escaped(text: str) -> str:
@@ -134,5 +149,5 @@ def _escaped(text: str) -> str:
 
 
 def write(path: Path, text: str) -> None:
-    """The file is there whole or as it was before, and everyone may read it."""
+    """Write `text` to `path` atomically, as a world-readable file."""
     files.write(path, text.encode(), 0o644)

@@ -1,4 +1,6 @@
-"""`strongbox client`: what an application or an operator gets to connect with."""
+"""``strongbox client``: issues a bundle of credentials and settings for an application or
+operator.
+"""
 
 from __future__ import annotations
 
@@ -101,10 +103,10 @@ def client(
     if forget:
         _forget(folder, name, operator, listener, outside(cluster))
         return
-    before = _recorded(folder, name, operator, listener) if renew else None
-    told = before.told if before else Told()
-    confirmed, out = bool(out), out or Path(told.out or "clients")
-    forgotten = renew and not (told.out or location or (out / name).exists())
+    previous = _recorded(folder, name, operator, listener) if renew else None
+    saved_options = previous.told if previous else Told()
+    is_out_given, out = bool(out), out or Path(saved_options.out or "clients")
+    is_location_unknown = renew and not (saved_options.out or location or (out / name).exists())
     login = _login(cluster, name, listener, mechanism) if listener else None
     own_key = not login and _has_own_key(cluster, name, listener)
     if not (operator or login or own_key) and (problem := name_problem(cluster, name)):
@@ -118,8 +120,8 @@ def client(
             "not available: provide it, or run deploys/verify.py before you hand over the bundle",
             err=True,
         )
-    if before and not confirmed:
-        issuer.require_signed_output(before)
+    if previous and not is_out_given:
+        issuer.require_signed_output(previous)
     proven = partial(issuer.proven, AuthorityName.CLIENTS)
     application = ApplicationMessages(cluster, identities.principal(name, operator), proven=proven)
     signing_keys = application.signing_keys()
@@ -141,7 +143,7 @@ def client(
         click.echo(f"  for use in {bundle.place}")
         if bundle.in_doubt:
             click.echo(f"  {client_bundle.doubt(bundle.folder)}")
-    elif forgotten:
+    elif is_location_unknown:
         click.echo(
             "  for use in that folder, as the previous bundle's location was not recorded: if it "
             "was elsewhere, renew it again with --location"
@@ -160,19 +162,24 @@ def client(
 def _login(
     cluster: Cluster, name: str, listener: str, mechanism: str | None
 ) -> Login | Bearer | None:
-    """With what a user comes in there; None with a certificate."""
+    """Return the SCRAM or OIDC credentials with which `name` authenticates on `listener`.
+
+    Return None if the listener authenticates by certificate only.
+    """
     settings = cluster.kafka
     assert settings is not None
-    found = next((item for item in settings.entrances[1:] if item.name == listener), None)
-    if found is None:
+    declared_listener = next(
+        (item for item in settings.entrances[1:] if item.name == listener), None
+    )
+    if declared_listener is None:
         names = ", ".join(settings.listeners) or "no listeners"
         raise OneLine(
             f"{listener} is not in kafka_listeners, which declares {names}: give --listener a "
             "declared listener, or leave the option out for the CLIENT listener"
         )
-    if found.provider:
-        return bearer(found, name)
-    if not found.login:
+    if declared_listener.provider:
+        return bearer(declared_listener, name)
+    if not declared_listener.login:
         return None
     if name not in settings.users:
         raise OneLine(
@@ -180,17 +187,24 @@ def _login(
             "run deploys/site.py"
         )
     user = settings.users[name]
-    short = mechanism or user.mechanisms[0]
-    if short not in user.mechanisms or (not mechanism and len(user.mechanisms) > 1):
+    chosen_mechanism = mechanism or user.mechanisms[0]
+    if chosen_mechanism not in user.mechanisms or (not mechanism and len(user.mechanisms) > 1):
         raise OneLine(
             f"the bundle must use one of the SCRAM mechanisms that {name} has in kafka_users: give "
             + " or ".join(f"--mechanism {item}" for item in user.mechanisms)
         )
-    return Login(MECHANISMS[short], password(name, user, short), found.certificate)
+    return Login(
+        MECHANISMS[chosen_mechanism],
+        password(name, user, chosen_mechanism),
+        declared_listener.certificate,
+    )
 
 
 def _has_own_key(cluster: Cluster, name: str, listener: str) -> bool:
-    """Whether it comes in there with a certificate of an authority outside."""
+    """Return whether `name` authenticates on `listener` with a certificate from an external CA.
+
+    :raises OneLine: if the listener declares its applications, and `name` is not among them.
+    """
     applications = outside(cluster).get(listener)
     if applications is not None and name not in applications:
         raise OneLine(
@@ -201,8 +215,12 @@ def _has_own_key(cluster: Cluster, name: str, listener: str) -> bool:
 
 
 def _recorded(folder: Path, name: str, operator: bool, listener: str = "") -> Identity:
-    """Return the record of the bundle to renew. A mistyped name would make somebody new, whom
-    the next rotation waits for; another listener would change how an application connects."""
+    """Return the client's entry in the list of issued certificates, or raise an error if it has
+    none.
+
+    Renewal requires an entry: a mistyped name would create a new client, which the next CA rotation
+    would wait for, and a different listener would change how an application connects.
+    """
     try:
         (identity,) = identities.given(folder, identities.principal(name, operator), listener)
         return identity
@@ -213,29 +231,31 @@ def _recorded(folder: Path, name: str, operator: bool, listener: str = "") -> Id
 def _forget(
     folder: Path, name: str, operator: bool, listener: str = "", outside: Collection[str] = ()
 ) -> None:
-    """
-    :param listener: empty for every one.
-    :param outside: listeners that take certificates of authorities outside.
+    """Remove a client from the list of issued certificates, and print which credentials stay valid.
+
+    :param listener: remove only the entry for this listener; empty for all listeners.
+    :param outside: the listeners that accept certificates from external CAs.
     """
     principal = identities.principal(name, operator)
-    only = {"": None, "CLIENT": ""}.get(listener, listener)
-    found = identities.given(folder, principal, only)
+    listener_filter = {"": None, "CLIENT": ""}.get(listener, listener)
+    removed = identities.given(folder, principal, listener_filter)
     try:
-        identities.forget(folder, name, operator, only)
+        identities.forget(folder, name, operator, listener_filter)
     except OSError as error:
         raise OneLine(
             f"{error.filename}: {error.strerror}; the client's record was not removed: make the CA "
             "directory writable, then run again"
         ) from None
-    for identity in found:
-        place = f" for {identity.listener}" if identity.listener else ""
+    for identity in removed:
+        scope = f" for {identity.listener}" if identity.listener else ""
         click.echo(
-            f"{principal} was removed from the list of issued certificates{place}. "
+            f"{principal} was removed from the list of issued certificates{scope}. "
             f"{_still_works(identity, outside)}"
         )
 
 
 def _still_works(identity: Identity, outside: Collection[str]) -> str:
+    """Return a sentence that says for how long a forgotten client can still authenticate."""
     if identity.operator or identity.is_application:
         return (
             "Its certificate stays valid until "

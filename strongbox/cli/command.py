@@ -1,4 +1,6 @@
-"""What the subcommands of ``strongbox`` share: the inventory, and errors as one line each."""
+"""Helpers shared by the ``strongbox`` subcommands: inventory options, errors, exit codes and
+tables.
+"""
 
 from __future__ import annotations
 
@@ -24,13 +26,16 @@ _F = TypeVar("_F", bound=Callable[..., Any])
 
 
 def _remember(context: click.Context, _: click.Parameter, inventory: str | None) -> str | None:
+    """Store the inventory's path in the click context for `told`. A parameter callback."""
     if inventory:
         context.meta[_INVENTORY] = shlex.quote(inventory)
     return inventory
 
 
 def told(text: str) -> str:
-    """With the inventory that was given, in commands that are to be run next."""
+    """Replace the placeholder ``INVENTORY`` in a message with the path given on the
+    command line.
+    """
     context = click.get_current_context(silent=True)
     return text.replace("INVENTORY", context.meta.get(_INVENTORY, "INVENTORY")) if context else text
 
@@ -50,7 +55,7 @@ optional_inventory, inventory_option = (
 
 
 class OneLine(click.ClickException):
-    """An error shown as one line, exit code 1."""
+    """An error that is printed with ``strongbox:`` before each line and exits with code 1."""
 
     def __init__(self, message: str) -> None:
         super().__init__(told(message))
@@ -62,7 +67,10 @@ class OneLine(click.ClickException):
 
 @contextmanager
 def _errors_exit_with_1() -> Iterator[None]:
-    """click's own exit code for a wrong usage is 2, which here means drift."""
+    """Make usage errors and operator errors exit with code 1.
+
+    click's own exit code for a usage error is 2, which strongbox uses for drift and findings.
+    """
     try:
         yield
     except click.UsageError as error:
@@ -73,7 +81,7 @@ def _errors_exit_with_1() -> Iterator[None]:
 
 
 class Commands(click.Group):
-    """A group of commands whose exit code is never 2 unless they say so."""
+    """A click group whose errors exit with code 1, which reserves code 2 for drift and findings."""
 
     def make_context(self, *arguments: Any, **options: Any) -> click.Context:
         with _errors_exit_with_1():
@@ -85,7 +93,7 @@ class Commands(click.Group):
 
 
 class InventoryFirst(click.Command):
-    """A command whose first argument, the inventory, can be given with ``-i`` as for the others."""
+    """A click command whose first argument, the inventory, can also be given with ``-i``."""
 
     def parse_args(self, ctx: click.Context, args: list[str]) -> list[str]:
         for at, word in enumerate(args):
@@ -98,7 +106,7 @@ class InventoryFirst(click.Command):
 
 
 class FormerOption(click.Option):
-    """The former name of an option: it works, and ``--help`` does not list it."""
+    """The former name of a renamed option, which still works but is hidden from ``--help``."""
 
     def __init__(self, *arguments: Any, current: str, **options: Any) -> None:
         super().__init__(*arguments, **options | {"hidden": True})
@@ -106,33 +114,45 @@ class FormerOption(click.Option):
 
 
 def renamed_option(flag: str, parameter: str, *, former: str, **options: Any) -> Callable[[_F], _F]:
-    """Like `click.option`, with a *former* flag that means the same. For a `WithFormerOptions`."""
+    """Declare a `click.option` that also accepts its `former` flag. Use it on a
+    `WithFormerOptions`.
+    """
     new = click.option(flag, parameter, **options)
     old = click.option(former, parameter, cls=FormerOption, current=flag, **options)
     return lambda function: new(old(function))
 
 
 class WithFormerOptions(click.Command):
-    """A command that refuses an option beside its former name."""
+    """A click command that raises an error if an option is given under both its current and former
+    name.
+    """
 
     def parse_args(self, ctx: click.Context, args: list[str]) -> list[str]:
         given = self.make_parser(ctx).parse_args([*args])[2]
-        for item in given:
-            if isinstance(item, FormerOption) and any(item.current in it.opts for it in given):
-                raise OneLine(both_given(item.current, item.opts[0]))
+        for parameter in given:
+            if isinstance(parameter, FormerOption) and any(
+                parameter.current in other.opts for other in given
+            ):
+                raise OneLine(both_given(parameter.current, parameter.opts[0]))
         return super().parse_args(ctx, args)
 
 
 def table(heads: Sequence[str], rows: Iterable[Sequence[str]]) -> Table:
-    """Return a table without rules. Control characters in cells are escaped, as clients choose
-    names. A newline continues the cell, in its own column."""
-    made = Table(*heads, box=None, pad_edge=False)
+    """Return a borderless table of `rows` for the terminal.
+
+    Control characters in cells are escaped, because clients choose some of the names shown. A
+    newline continues a cell within its column.
+    """
+    result = Table(*heads, box=None, pad_edge=False)
     for row in rows:
-        made.add_row(*("\n".join(map(visible, cell.split("\n"))) for cell in row))
-    return made
+        result.add_row(*("\n".join(map(visible, cell.split("\n"))) for cell in row))
+    return result
 
 
 def declared(inventory: str) -> Cluster:
+    """Return the cluster that an inventory declares, and remove the CA passphrase from the
+    environment.
+    """
     cluster = read_cluster(inventory)
     take_passphrase(cluster)
     return cluster

@@ -1,4 +1,4 @@
-"""The reference of commands and deploys, made from their help texts and docstrings."""
+"""Generates the reference of commands and deploys from their help texts and docstrings."""
 
 from __future__ import annotations
 
@@ -38,10 +38,10 @@ again to finish it. These options of pyinfra are the ones that you need most:
 
 @dataclass(frozen=True)
 class Entry:
-    """A command or a deploy.
+    """The help of one command or deploy.
 
-    :param text: its help: a summary line, paragraphs, and indented blocks such as examples.
-    :param options: the flags of each option, and what it does.
+    :param text: a summary line, paragraphs, and indented blocks such as examples.
+    :param options: the flags and the description of each option.
     """
 
     name: str
@@ -59,7 +59,9 @@ class Entry:
 
 
 def deploys() -> list[Entry]:
-    """Read the deploys' docstrings without importing them, which needs a running pyinfra."""
+    """Return the help of each deploy, parsed from its docstring: an import needs a
+    running pyinfra.
+    """
     return [
         Entry(f"deploys/{path.name}", ast.get_docstring(ast.parse(path.read_bytes())) or "")
         for path in sorted(_DEPLOYS.glob("[!_]*.py"))
@@ -69,7 +71,9 @@ def deploys() -> list[Entry]:
 def contexts(
     command: click.Command, name: str = "strongbox", parent: click.Context | None = None
 ) -> Iterator[click.Context]:
-    """Yield the context of a command and of each command below it, by name."""
+    """Yield the click context of `command` and, recursively, of its subcommands in order
+    of name.
+    """
     context = click.Context(command, parent, name, **command.context_settings)
     yield context
     if isinstance(command, click.Group):
@@ -116,6 +120,7 @@ def _section(entry: Entry) -> Iterator[str]:
 
 
 def _chapter(entries: list[Entry], kind: str) -> str:
+    """Return a Markdown index table of `entries`, followed by a section for each entry."""
     rows = [f"| {kind} | Purpose |", "|---|---|"]
     for entry in entries:
         anchor = entry.name.translate(str.maketrans(" ", "-", "/."))
@@ -124,5 +129,8 @@ def _chapter(entries: list[Entry], kind: str) -> str:
 
 
 def markdown(main: click.Command) -> str:
-    of_deploys, of_commands = _chapter(deploys(), "Deploy"), _chapter(commands(main), "Command")
-    return f"{_HEAD}{_DEPLOYS_HEAD}{of_deploys}\n## Commands\n\n{of_commands}"
+    deploys_chapter, commands_chapter = (
+        _chapter(deploys(), "Deploy"),
+        _chapter(commands(main), "Command"),
+    )
+    return f"{_HEAD}{_DEPLOYS_HEAD}{deploys_chapter}\n## Commands\n\n{commands_chapter}"

@@ -1,4 +1,4 @@
-"""``strongbox connectors``: what runs on the workers of Kafka Connect, day by day."""
+"""``strongbox connectors``: lists, pauses, resumes and restarts Kafka Connect connectors."""
 
 from __future__ import annotations
 
@@ -16,7 +16,10 @@ _DO = ("pause", "resume", "restart")
 
 
 def _state(item: Mapping[str, Any]) -> str:
-    """Connect calls a connector running whatever its tasks do."""
+    """Return a connector's state for display, taking its tasks into account.
+
+    Connect reports a connector as RUNNING even when its tasks have failed.
+    """
     if item["state"] == "RUNNING" and not item["runs"]:
         return "task failed" if item["why"] else "task not running"
     return str(item["state"]).lower()
@@ -55,17 +58,17 @@ def connectors(inventory: str, as_json: bool, do: str | None, names: Sequence[st
         running.ask(inventory, do, names)
         click.echo(f"{do}: {', '.join(names)}")
         return
-    found = running.ask(inventory, "look")["connectors"]
+    statuses = running.ask(inventory, "look")["connectors"]
     if as_json:
-        click.echo(json.dumps(found, indent=2))
+        click.echo(json.dumps(statuses, indent=2))
     else:
         rows = [
-            (visible(item["name"]), _state(item), str(item["tasks"]),
-             visible(", ".join(item["workers"])), "\n".join(map(visible, item["why"])))
-            for item in found
+            (visible(status["name"]), _state(status), str(status["tasks"]),
+             visible(", ".join(status["workers"])), "\n".join(map(visible, status["why"])))
+            for status in statuses
         ]  # fmt: skip
         width = None if sys.stdout.isatty() else 160
-        # Connectors tell of themselves what they like.
+        # No markup: a connector's error text can contain any character.
         console = Console(highlight=False, markup=False, emoji=False, width=width)
         console.print(table(("connector", "state", "tasks", "workers", ""), rows))
-    sys.exit(IN_STEP if all(item["runs"] for item in found) else DRIFTED)
+    sys.exit(IN_STEP if all(status["runs"] for status in statuses) else DRIFTED)

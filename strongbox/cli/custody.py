@@ -1,4 +1,4 @@
-"""``strongbox custody``: who can unlock the volumes, and what is kept of them here."""
+"""``strongbox custody``: manages the keys of the encrypted volumes and their local backups."""
 
 from __future__ import annotations
 
@@ -69,12 +69,12 @@ def init(inventory: str, path: Path) -> None:
     Example:
       strongbox custody init --identity ~/payments.age
     """
-    path = path.expanduser()  # no shell does it in --identity=~/…
+    path = path.expanduser()  # shells do not expand --identity=~/…
     recipient = identity.create(path)
-    known: tuple[str, ...] = ()
+    existing_recipients: tuple[str, ...] = ()
     if inventory:
         try:
-            known = read_cluster(inventory).shared.custody.recipients
+            existing_recipients = read_cluster(inventory).shared.custody.recipients
         except SettingsError:
             click.echo(
                 (
@@ -84,12 +84,12 @@ def init(inventory: str, path: Path) -> None:
                 err=True,
             )
     click.echo(f"{path}: {recipient}")
-    if path.is_relative_to(Path.home()):  # each operator has their own there
+    if path.is_relative_to(Path.home()):  # each operator has a different home directory
         path = "~" / path.relative_to(Path.home())
     click.echo("in your group_data:")
-    click.echo(f"  custody_recipients = {json.dumps([*known, recipient])}")
+    click.echo(f"  custody_recipients = {json.dumps([*existing_recipients, recipient])}")
     click.echo(f"  custody_identity_file = {json.dumps(str(path))}")
-    if known:
+    if existing_recipients:
         click.echo(
             "the new identity cannot unwrap existing keys until an existing operator runs "
             f"`strongbox custody rewrap -i {shlex.quote(inventory)}` and `pyinfra "
@@ -110,17 +110,19 @@ def show(inventory: str) -> None:
     """
     cluster = declared(inventory)
     settings = cluster.shared.custody
-    keeper = settings.custody()
-    records = Records(settings.records_dir, keeper)
+    backend = settings.custody()
+    records = Records(settings.records_dir, backend)
     rows = []
     for context in _contexts(cluster, records):
         recoveries, headers = records.recoveries(context), records.headers(context)
-        newest = [f"epoch {kept[0].epoch}" if kept else "none" for kept in (recoveries, headers)]
+        newest = [
+            f"epoch {backups[0].epoch}" if backups else "none" for backups in (recoveries, headers)
+        ]
         wrapped = "as declared" if records.is_current(context) else "outdated: rewrap"
         rows.append(
             (context.host, context.volume, *newest, wrapped if recoveries or headers else "")
         )
-    click.echo(keeper.describe())
+    click.echo(backend.describe())
     click.echo(f"key backups in {settings.records_dir}")
     heads = ("host", "volume", "recovery key", "header backup", "wrapped")
     Console(highlight=False, width=140).print(table(heads, rows))
@@ -157,24 +159,24 @@ def recover(inventory: str, host: str, volume: str, epoch: int | None, yes_print
             "the output is not a terminal, and anyone who reads the recovery key can open the "
             "volume: add --yes-print to print it anyway"
         )
-    keeper = settings.custody()
+    backend = settings.custody()
     context = KeyContext(cluster.name, _hostname(cluster, host), volume, "recovery")
-    found = Records(settings.records_dir, keeper).recoveries(context)
-    wanted = [item for item in found if epoch in (None, item.epoch)]
-    if not wanted:
+    backups = Records(settings.records_dir, backend).recoveries(context)
+    matches = [item for item in backups if epoch in (None, item.epoch)]
+    if not matches:
         raise OneLine(
             f"there is no {context} in {settings.records_dir}"
-            + (f" with epoch {epoch}" if found else "")
+            + (f" with epoch {epoch}" if backups else "")
             + ": `strongbox custody show -i INVENTORY` lists the key backups"
         )
     try:
-        key = recovery.parse(keeper.unwrap(wanted[0].wrapped, context).decode("ascii", "replace"))
+        key = recovery.parse(backend.unwrap(matches[0].wrapped, context).decode("ascii", "replace"))
     except RecoveryKeyError:
         raise OneLine(
             f"the key backup of the {context} does not contain a valid recovery key: "
-            f"restore {wanted[0].path} from version control"
+            f"restore {matches[0].path} from version control"
         ) from None
-    click.echo(f"{context}, epoch {wanted[0].epoch}; it opens the volume:", err=True)
+    click.echo(f"{context}, epoch {matches[0].epoch}; it opens the volume:", err=True)
     click.echo(key.reveal())
 
 
@@ -195,23 +197,25 @@ def rewrap(inventory: str) -> None:
     cluster = declared(inventory)
     settings = cluster.shared.custody
     records = Records(settings.records_dir, settings.custody())
-    changed, failed, away = 0, [], False
+    changed, failed, is_unreachable = 0, [], False
     for context in records.contexts(cluster.name):
         try:
             count = records.rewrap(context)
         except (RecordError, CustodyError) as error:
             failed.append(str(error))
-            if away := isinstance(error, CustodyAway):
-                break  # each question takes a while then
+            if is_unreachable := isinstance(error, CustodyAway):
+                break  # each further request would wait for a timeout too
             continue
         if count:
             click.echo(f"{context.host} {context.volume}: {count} key backups rewrapped")
         changed += count
     if failed:
-        gone = f", or delete the folders of permanently removed volumes from {settings.records_dir}"
+        removal_hint = (
+            f", or delete the folders of permanently removed volumes from {settings.records_dir}"
+        )
         failed.append(
             f"{changed} key backups were rewrapped; run the command again to "
-            f"finish{'' if away else gone}"
+            f"finish{'' if is_unreachable else removal_hint}"
         )
         raise OneLine("\n".join(dict.fromkeys(failed)))
     if not changed:
@@ -247,13 +251,13 @@ def policy(
     """
     cluster = declared(inventory)
     settings = cluster.shared.custody
-    unlocking = [
+    boot_unlock_hosts = [
         node.common.hostname
         for node in cluster.nodes.values()
         if node.volumes.unlock == "boot" and not node.volumes.unencrypted
     ]
     if settings.kind != "aws-kms":
-        text = settings.permissions(cluster.name, unlocking)
+        text = settings.permissions(cluster.name, boot_unlock_hosts)
         if not text:
             raise OneLine(
                 f"custody_kind is {settings.kind!r}: it uses no key service, so there is no policy "
@@ -263,12 +267,12 @@ def policy(
         return
     arn = settings.kms_key
     role = partial(kms_policy.in_account_of, arn)
-    hosts = {name: role(host_role).replace("{host}", name) for name in unlocking}
+    hosts = {name: role(host_role).replace("{host}", name) for name in boot_unlock_hosts}
     principals = Principals(role(admin_role), role(controller_role), hosts)
     host_policies = {host: kms_policy.host_policy(arn, cluster.name, host) for host in hosts}
     key = kms_policy.key_policy(arn, cluster.name, principals)
     controller = kms_policy.controller_policy(arn, cluster.name)
-    wanted: object = {"key": key, "controller": controller, "hosts": host_policies}
+    document: object = {"key": key, "controller": controller, "hosts": host_policies}
     if only:
         name = _hostname(cluster, only)
         if name not in host_policies:
@@ -276,27 +280,30 @@ def policy(
                 f"{only} needs no IAM role, so it has no policy: only hosts with encrypted volumes "
                 "and volumes_unlock = 'boot' call KMS"
             )
-        wanted = host_policies[name]
+        document = host_policies[name]
     elif part:
-        wanted = {"key": key, "controller": controller}[part]
+        document = {"key": key, "controller": controller}[part]
     if part != "key":
-        click.echo(json.dumps(wanted, indent=2))
+        click.echo(json.dumps(document, indent=2))
         return
     click.echo(kms_policy.printed(key, "set volumes_unlock = 'boot' on fewer hosts"))
 
 
 def _hostname(cluster: Cluster, host: str) -> str:
-    """Of a host by its inventory name or its own; of one that has left, the latter."""
+    """Return the hostname for an inventory name. Any other name, such as a removed host's, is
+    unchanged.
+    """
     node = cluster.nodes.get(host)
     return node.common.hostname if node else host
 
 
 def _contexts(cluster: Cluster, records: Records) -> list[KeyContext]:
-    wanted = {
+    """Return the key context of each LUKS volume that is declared or has key backups."""
+    declared_volumes = {
         KeyContext(cluster.name, node.common.hostname, volume, "")
         for node in cluster.nodes.values()
         for volume, item in node.volumes.layout.items()
         if item.encryption == "luks"
     }
-    known = wanted | set(records.contexts(cluster.name))
-    return sorted(known, key=lambda item: (item.host, item.volume))
+    all_volumes = declared_volumes | set(records.contexts(cluster.name))
+    return sorted(all_volumes, key=lambda item: (item.host, item.volume))

@@ -1,4 +1,4 @@
-"""``strongbox evidence``: what the kept reports of verifications tell together."""
+"""``strongbox evidence``: summarises the stored compliance reports of a period."""
 
 from __future__ import annotations
 
@@ -69,7 +69,7 @@ def evidence(
     from strongbox.running.commits import NoCommits, of_settings
 
     cluster = read_cluster(inventory)
-    place = Path(cluster.evidence_dir) / cluster.name
+    root = Path(cluster.evidence_dir) / cluster.name
     last = ends.date() if ends else datetime.datetime.now(datetime.UTC).date()
     first = begins.date() if begins else last - _YEAR + datetime.timedelta(days=1)
     if first > last:
@@ -78,16 +78,16 @@ def evidence(
             if ends
             else f"--from {first} is in the future: give a date up to {last} (UTC)"
         )
-    found = filed(place)
-    reports = [item for item in found.reports if item.time.date() <= last]
+    stored = filed(root)
+    reports = [item for item in stored.reports if item.time.date() <= last]
     if not any(item.time.date() >= first for item in reports):
-        for name, why in found.unread.items():
-            click.echo(f"strongbox: invalid report, not counted: {place / name}: {why}", err=True)
+        for name, reason in stored.unread.items():
+            click.echo(f"strongbox: invalid report, not counted: {root / name}: {reason}", err=True)
         raise OneLine(
-            f"{place} has no report from {first} to {last}: `pyinfra INVENTORY deploys/verify.py` "
+            f"{root} has no report from {first} to {last}: `pyinfra INVENTORY deploys/verify.py` "
             "writes one"
         )
-    history = History(reports, found.unread, first, last, renamed=FORMER_KEYS)
+    history = History(reports, stored.unread, first, last, renamed=FORMER_KEYS)
     try:
         commits = of_settings(Path(inventory), {item.setting for item in history.choices})
         history = replace(history, commits=commits)
@@ -96,7 +96,7 @@ def evidence(
     if as_json:
         click.echo(history.as_json())
     else:
-        output = output or place / "history.html"
+        output = output or root / "history.html"
         try:
             files.write(output, history.as_html().encode())
         except OSError as error:
@@ -106,9 +106,9 @@ def evidence(
             ) from None
         _show(history)
         click.echo(f"page: {output}")
-    for name, why in found.unread.items():
-        click.echo(f"strongbox: invalid report, not counted: {place / name}: {why}", err=True)
-    if found.unread:
+    for name, reason in stored.unread.items():
+        click.echo(f"strongbox: invalid report, not counted: {root / name}: {reason}", err=True)
+    if stored.unread:
         sys.exit(COULD_NOT_TELL)
     sys.exit(DRIFTED if history.open else COULD_NOT_TELL if history.is_unknown else IN_STEP)
 
@@ -123,12 +123,12 @@ def _show(history: History) -> None:
     if history.failures:
         rows = [
             (
-                item.id, f"{item.found:%Y-%m-%d %H:%M}",
-                "exempted" if item.is_exempted
-                else f"{item.mended:%Y-%m-%d %H:%M}" if item.mended else "not fixed",
-                lasted(item.lasted(history.newest)), " ".join(item.hosts),
+                failure.id, f"{failure.found:%Y-%m-%d %H:%M}",
+                "exempted" if failure.is_exempted
+                else f"{failure.mended:%Y-%m-%d %H:%M}" if failure.mended else "not fixed",
+                lasted(failure.lasted(history.newest)), " ".join(failure.hosts),
             )
-            for item in history.failures
+            for failure in history.failures
         ]  # fmt: skip
         console.print(table(("check", "found", "fixed", "duration", "hosts"), rows))
     console.print(

@@ -1,4 +1,4 @@
-"""``strongbox new``: the folder that an operator keeps a cluster in."""
+"""``strongbox new``: creates the folder that holds a cluster's inventory, settings and deploys."""
 
 from __future__ import annotations
 
@@ -29,7 +29,7 @@ def new(name: str, place: str) -> None:
       strongbox new payments --on aws
     """
     folder = Path(name).resolve()
-    there = folder.exists()
+    existed = folder.exists()
     try:
         added = project.write(folder, place)
     except project.ProjectError as error:
@@ -41,7 +41,7 @@ def new(name: str, place: str) -> None:
         ) from None
     if not added:
         click.echo(f"nothing to do: {folder.name} has every file")
-    elif there:
+    elif existed:
         click.echo("\n".join(["added:", *(f"  {path.relative_to(folder)}" for path in added)]))
     else:
         click.echo(f"{name}: {len(added)} files; what to do next is in {name}/README.md")

@@ -1,4 +1,4 @@
-"""``strongbox help``: the manual and its example files, offline."""
+"""``strongbox help``: shows and searches the manual and its example files, offline."""
 
 from __future__ import annotations
 
@@ -14,7 +14,7 @@ from strongbox.cli import search
 from strongbox.cli.command import COULD_NOT_TELL, OneLine
 
 _MANUAL = Path(__file__).parents[1] / "docs"
-#: Page -> other names that readers try. A page or an example of such a name goes first.
+#: The aliases of each page. A real page or example of the same name takes precedence.
 OTHER_NAMES = {
     "access": "authentication listeners mtls principal-mapping principals sasl scram users",
     "adopt": "existing-cluster takeover",
@@ -62,7 +62,7 @@ OTHER_NAMES = {
     "volume-keys": "key-rotation recovery-key",
     "volumes": "disks luks",
 }
-# Of a search: the pages that are quoted, the passages of each, and the characters of a passage.
+# Search limits: pages quoted, passages per page, and characters per passage.
 _PAGES, _PASSAGES, _WIDTH = 8, 4, 92
 
 
@@ -99,11 +99,11 @@ def show_manual(words: Sequence[str], searches: bool) -> None:
     if not words:
         _list(pages, examples)
     elif searches:
-        if not (found := _search(pages, words)):
+        if not (results := _search(pages, words)):
             raise OneLine(
                 f"no page mentions {' and '.join(words)}: `strongbox help` lists all pages"
             )
-        click.echo(found)
+        click.echo(results)
     elif name in pages:
         click.echo_via_pager(_text(pages[name]))
     elif name in examples:
@@ -112,15 +112,17 @@ def show_manual(words: Sequence[str], searches: bool) -> None:
         click.echo("\n".join(examples))
     else:
         missing = f"there is no page {' '.join(words)!r}"
-        if not (found := _search(pages, words)):
+        if not (results := _search(pages, words)):
             raise OneLine(f"{missing}: `strongbox help` lists them")
         OneLine(f"{missing}, but these pages mention it:").show()
-        click.echo(found)
+        click.echo(results)
         sys.exit(COULD_NOT_TELL)
 
 
 def _name(words: Sequence[str], names: Sequence[str]) -> str:
-    """Return the page or example that *words* mean, also as a path or by another name."""
+    """Return the name of the page or example that `words` refer to, accepting paths and aliases
+    too.
+    """
     name = re.sub(r"[ _]", "-", "-".join(words).lower())
     name = name.removeprefix("docs/").removesuffix(".md").removesuffix("/")
     others = (page for page, text in OTHER_NAMES.items() if name in text.split())
@@ -146,7 +148,9 @@ def _list(pages: Mapping[str, Path], examples: Mapping[str, Path]) -> None:
 
 
 def _passages(page: str, text: str) -> Iterator[_Passage]:
-    """Split a page so that a phrase is found even where a line break divides it."""
+    """Yield the passages of a page, each joined into one line so that a search finds wrapped
+    phrases.
+    """
     for index, part in enumerate(re.split(r"(?m)^ *```.*$", text)):
         if index % 2:
             yield from (_Passage(page, line.strip(), False) for line in part.splitlines())
@@ -158,17 +162,20 @@ def _passages(page: str, text: str) -> Iterator[_Passage]:
 
 
 def _search(pages: Mapping[str, Path], words: Sequence[str]) -> str:
-    """Return the passages with all *words* by page, those with matching headings first."""
+    """Return the passages that contain all `words`, as text grouped by page.
+
+    Pages with the most matching headings come first.
+    """
     passages = [item for name, path in pages.items() for item in _passages(name, _text(path))]
-    found: dict[str, list[_Passage]] = {}
+    by_page: dict[str, list[_Passage]] = {}
     for item in search.matching(passages, words, lambda item: item.text):
-        found.setdefault(item.page, []).append(item)
+        by_page.setdefault(item.page, []).append(item)
     ranked = sorted(
-        found, key=lambda page: (-sum(it.is_heading for it in found[page]), -len(found[page]))
+        by_page, key=lambda page: (-sum(it.is_heading for it in by_page[page]), -len(by_page[page]))
     )
     lines = []
     for page in ranked[:_PAGES]:
-        best = sorted(found[page], key=lambda item: not item.is_heading)
+        best = sorted(by_page[page], key=lambda item: not item.is_heading)
         lines.append(f"{page}: {_title(pages[page])}")
         lines += [f"    {_excerpt(item.text, words[0])}" for item in best[:_PASSAGES]]
         if best[_PASSAGES:]:
@@ -179,9 +186,9 @@ def _search(pages: Mapping[str, Path], words: Sequence[str]) -> str:
 
 
 def _excerpt(text: str, word: str) -> str:
-    """Return whole words of *text* around the first *word*."""
-    found = search.pattern(word).search(text)
-    at = found.start() if found else text.lower().find(word.lower())
+    """Return a line's worth of `text` around the first occurrence of `word`, cut between words."""
+    match = search.pattern(word).search(text)
+    at = match.start() if match else text.lower().find(word.lower())
     start = text.rfind(" ", 0, max(0, min(at - _WIDTH // 3, len(text) - _WIDTH))) + 1
     end = text.find(" ", start + _WIDTH - _WIDTH // 8)
     return f"{'… ' * (start > 0)}{text[start:] if end < 0 else f'{text[start:end]} …'}"

@@ -1,6 +1,6 @@
-"""Disables a key of messages, unless a record of any topic needs it.
+"""Disables a message encryption key, unless a record in any topic still needs it.
 
-A process of its own, as `message_keys` is.
+Runs as a separate process, for the reasons given in `message_keys`.
 """
 
 from __future__ import annotations
@@ -26,7 +26,7 @@ from strongbox.roles.messages import disabling
 from strongbox.roles.messages.disabling import DisablingError, ServedKey
 from strongbox.roles.messages.settings import MessagesSettings
 
-# What a later version of the format says of its key cannot be read.
+# Records in a later version of the format do not reveal their key, so they may need this one.
 _UNKNOWN = {Needed("", "version", ""), Needed("", "flags", "")}
 
 
@@ -39,11 +39,12 @@ def disable(
     erase: bool,
     dry: bool,
 ) -> Iterator[str]:
-    """Lines about each topic that needs it, and about what was done.
+    """Disable `key` in its key service, yielding output lines on the topics that need it and the
+    result.
 
-    :param client: librdkafka's settings.
-    :param erase: although records need it.
-    :raises OneLine: when nothing was disabled.
+    :param client: the path of a file with librdkafka's settings.
+    :param erase: disable the key even if records still need it.
+    :raises OneLine: if nothing was disabled.
     """
     try:
         served = disabling.find(declared, key, version, token_file)
@@ -76,9 +77,10 @@ def disable(
 
 
 def _needing(client: str, key: str, served: ServedKey) -> Iterator[tuple[str, int]]:
-    """Lines about records that need it, with how many, of all topics of the cluster.
+    """Scan all topics for records that need `key`, and yield each output line with its record
+    count.
 
-    :raises OneLine: at the end, with what could not be read.
+    :raises OneLine: after the scan, if any topic could not be read.
     """
     failed = []
     try:
@@ -91,16 +93,16 @@ def _needing(client: str, key: str, served: ServedKey) -> Iterator[tuple[str, in
             )
         for topic in _topics(admin):
             try:
-                found = topic_scan.scan(topic, settings)
+                scan_result = topic_scan.scan(topic, settings)
             except ERRORS as error:
                 if topic in _topics(admin):  # it was not deleted meanwhile
                     failed.append(reason(error))
                 continue
             lines = [
-                (f"  {line}", found.needed[item].count)
-                for item, line in topic_scan.lines(found)
-                if item in _UNKNOWN
-                or (f"{item.scheme}:{item.key_id}" == key and served.ends(item.key_version))
+                (f"  {line}", scan_result.needed[needed].count)
+                for needed, line in topic_scan.lines(scan_result)
+                if needed in _UNKNOWN
+                or (f"{needed.scheme}:{needed.key_id}" == key and served.ends(needed.key_version))
             ]
             yield from [(f"{topic}:", 0), *lines] if lines else []
     except ERRORS as error:
@@ -118,23 +120,25 @@ def _topics(admin: AdminClient) -> list[str]:
 
 
 def _sees_all(admin: AdminClient) -> bool:
-    """Whether brokers list every topic: they leave out those that one may not describe.
+    """Return whether the client's principal may describe every topic. Brokers list only those it
+    may.
 
-    Who may describe one of any name, and each that is denied to somebody, may describe all.
+    A principal may describe all topics if it may describe a random name and every name in a DENY
+    ACL.
     """
     cluster = admin.describe_cluster(include_authorized_operations=True, request_timeout=TIMEOUT)
     if AclOperation.DESCRIBE not in (cluster.result().authorized_operations or ()):
-        return False  # it would be told of no denial
+        return False  # it could not list the DENY ACLs
     denials = AclBindingFilter(
         ResourceType.TOPIC, None, ResourcePatternType.ANY, None, None,  # type: ignore[arg-type]
         AclOperation.ANY, AclPermissionType.DENY,
     )  # fmt: skip
     denied = admin.describe_acls(denials, request_timeout=TIMEOUT).result()
     names = {str(uuid4()), *(rule.name for rule in denied)} - {"*"}
-    asked = admin.describe_topics(TopicCollection([*names]), request_timeout=TIMEOUT)
-    for answer in asked.values():
+    futures = admin.describe_topics(TopicCollection([*names]), request_timeout=TIMEOUT)
+    for future in futures.values():
         try:
-            answer.result()
+            future.result()
         except KafkaException as error:
             code = error.args[0].code()
             if code == KafkaError.TOPIC_AUTHORIZATION_FAILED:

@@ -1,7 +1,8 @@
-"""Which keys topics still need, as the applications' library counts them.
+"""Reports which encryption keys the records of topics still need, using the applications' library.
 
-A process of its own: pyinfra, which reads inventories, replaces the threads that librdkafka answers
-with. The library is not installed with the toolkit, so neither is all that this imports.
+Runs as a separate process, because pyinfra, which reads inventories, replaces the threads on which
+librdkafka delivers its responses. The library is not installed with the toolkit, so some imports
+here are optional dependencies.
 """
 
 from __future__ import annotations
@@ -25,11 +26,11 @@ ERRORS = (KafkaException, SettingsError)
 
 
 def report(declared: MessagesSettings, names: Sequence[str], client: str) -> Iterator[str]:
-    """Lines about each topic, as soon as it is read.
+    """Yield output lines on the keys that each topic needs, as soon as that topic has been scanned.
 
-    :param names: one with a ``*`` at its end stands for all topics that begin so.
-    :param client: librdkafka's settings.
-    :raises OneLine: at the end, with what could not be read.
+    :param names: topic names; a trailing ``*`` matches all topics with that prefix.
+    :param client: the path of a file with librdkafka's settings.
+    :raises OneLine: after the scan, if any topic could not be read.
     """
     try:
         settings = load(client)
@@ -51,27 +52,32 @@ def report(declared: MessagesSettings, names: Sequence[str], client: str) -> Ite
 
 
 def _there(admin: AdminClient, names: Sequence[str]) -> list[str]:
-    """A name that no topic has stays, so that this is told."""
+    """Expand each ``PREFIX*`` in `names` to the existing topics with that prefix.
+
+    A name that matches no topic is kept, so that the caller can report it.
+    """
     if not any(name.endswith(ALL) for name in names):
         return list(names)
-    there = sorted(admin.list_topics(timeout=TIMEOUT).topics)
-    found = []
+    existing = sorted(admin.list_topics(timeout=TIMEOUT).topics)
+    expanded = []
     for name in names:
-        begin = [topic for topic in there if name.endswith(ALL) and topic.startswith(name[:-1])]
-        found += begin or [name]
-    return list(dict.fromkeys(found))
+        matches = [
+            topic for topic in existing if name.endswith(ALL) and topic.startswith(name[:-1])
+        ]
+        expanded += matches or [name]
+    return list(dict.fromkeys(expanded))
 
 
 def _lines(
     admin: AdminClient, settings: Mapping[str, str], topic: str, declared: EncryptedTopic | None
 ) -> Iterator[str]:
-    found = topic_scan.scan(topic, settings)
+    scan_result = topic_scan.scan(topic, settings)
     yield f"{topic}:"
-    for key, line in topic_scan.lines(found):
+    for key, line in topic_scan.lines(scan_result):
         yield f"  {line}{'' if _accepted(declared, key) else '; readers refuse them'}"
-    asked = ConfigResource(ConfigResource.Type.TOPIC, topic)
-    (answer,) = admin.describe_configs([asked], request_timeout=TIMEOUT).values()
-    if "compact" in answer.result()["cleanup.policy"].value:
+    resource = ConfigResource(ConfigResource.Type.TOPIC, topic)
+    (future,) = admin.describe_configs([resource], request_timeout=TIMEOUT).values()
+    if "compact" in future.result()["cleanup.policy"].value:
         yield "  compacted topic: old records can stay, and need their keys, indefinitely"
 
 
@@ -84,17 +90,21 @@ def _accepted(topic: EncryptedTopic | None, key: Needed) -> bool:
 
 
 def reason(error: Exception) -> str:
+    """Return the message of an error, unwrapping a `KafkaException`."""
     return str(error.args[0].str() if isinstance(error, KafkaException) else error)
 
 
 def main(work: Callable[..., Iterator[str]]) -> None:
-    """Does what standard input asks for. Shows each line as soon as it is there, and what went
-    wrong at the end."""
-    asked = json.load(sys.stdin)
-    if "declared" in asked:
-        asked["declared"] = MessagesSettings.model_validate_json(asked["declared"])
+    """Call `work` with the JSON arguments on standard input, and print each line that it yields at
+    once.
+
+    If `work` fails, print the error last and exit with its code.
+    """
+    arguments = json.load(sys.stdin)
+    if "declared" in arguments:
+        arguments["declared"] = MessagesSettings.model_validate_json(arguments["declared"])
     try:
-        for line in work(**asked):
+        for line in work(**arguments):
             print(line, flush=True)
     except OneLine as error:
         error.show()

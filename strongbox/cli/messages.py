@@ -1,4 +1,6 @@
-"""``strongbox messages``: what applications need to encrypt messages, beside their bundles."""
+"""``strongbox messages``: manages the settings, policies and keys of end-to-end message
+encryption.
+"""
 
 from __future__ import annotations
 
@@ -26,7 +28,7 @@ from strongbox.roles.tls.leaf import AuthorityName
 from strongbox.roles.tls.manifest import Manifest
 from strongbox.site.messages import ApplicationMessages, other_use, place_in
 
-_MOST = LIMIT - 2_500  # the rest is for the key's administrators
+_MOST = LIMIT - 2_500  # leaves room for the statements of the key's administrators
 _TOO_MANY = (
     "give some of the topics another key, or declare topics that have the same writers and "
     "readers as one prefix ending in '*'"
@@ -71,44 +73,49 @@ def settings(inventory: str, name: str, out: Path | None, location: str) -> None
             f"messages_topics has no topic that {name} writes or reads: correct the name, or add "
             "it to a topic's writers or readers"
         )
-    # That for CLIENT comes first.
+    # The entry for the CLIENT listener comes first.
     issued = (it for it in identities.load(cluster.authority_folder) if it.principal == name)
-    made = next(issued, None)
-    before = made.told if made and not out else Told()
-    folder = (out or Path(before.out or "clients")) / (made.name if made else name)
-    place = location or place_in(folder) or before.location
-    known = application.signing_keys()
-    if application.writes and not known:
+    identity = next(issued, None)
+    saved_options = identity.told if identity and not out else Told()
+    folder = (out or Path(saved_options.out or "clients")) / (identity.name if identity else name)
+    bundle_path = location or place_in(folder) or saved_options.location
+    signing_keys = application.signing_keys()
+    if application.writes and not signing_keys:
         raise OneLine(
             f"{name} has no signing key yet: run `strongbox client -i {inventory} {name}`, with "
             "--listener if it does not use the CLIENT listener"
         )
-    if application.writes and not place:
+    if application.writes and not bundle_path:
         raise OneLine(f"no bundle in {folder}: pass --location with its path on {name}'s machine")
-    click.echo(application.properties(client_bundle.place_of(folder, place)), nl=False)
-    for line in to_do(application, inventory, known):
+    click.echo(application.properties(client_bundle.place_of(folder, bundle_path)), nl=False)
+    for line in to_do(application, inventory, signing_keys):
         click.echo(f"strongbox: {line}", err=True)
 
 
 def _clients_manifest(cluster: Cluster) -> Manifest:
-    """Return the manifest that lists writers' keys, proven if the passphrase is available."""
+    """Return the clients CA's manifest, which lists the writers' public keys.
+
+    The manifest is authenticated if the CA passphrase is available; otherwise a warning is printed.
+    """
     issuer = Issuer.of(cluster.shared.tls, cluster.name)
     try:
-        found = issuer.proven(AuthorityName.CLIENTS)
+        loaded = issuer.proven(AuthorityName.CLIENTS)
     except SecretError:
-        found = manifest.load(issuer.authorities, AuthorityName.CLIENTS, issuer.now)
+        loaded = manifest.load(issuer.authorities, AuthorityName.CLIENTS, issuer.now)
         click.echo(
             "strongbox: the writers' public keys could not be authenticated, as the CA "
             "passphrase is not available: provide it, or run deploys/verify.py before you hand "
             "over these settings",
             err=True,
         )
-    warn_if_unsigned(found)
-    return found
+    warn_if_unsigned(loaded)
+    return loaded
 
 
 def warn_if_unsigned(found: Manifest) -> None:
-    """Name the external roots and writers' keys that were used without a manifest."""
+    """Print a warning that lists the external roots and writers' keys that no signed manifest
+    covers.
+    """
     if not found.signed and (unsigned := found.unsigned(found.foreign_keys)):
         warning = (
             f"strongbox: {found.path} does not exist, so these are used without authentication: "
@@ -140,10 +147,12 @@ def policy(inventory: str, role: str) -> None:
     policies = vault(declared_topics)
     if not (statements or policies):
         raise OneLine("messages_topics has no key in AWS KMS or Vault: no policy is needed")
-    texts = {arn: printed(wanted, _TOO_MANY, _MOST) for arn, wanted in statements.items()}
+    texts = {
+        arn: printed(key_statements, _TOO_MANY, _MOST) for arn, key_statements in statements.items()
+    }
     if texts:
-        each = ",\n".join(f'"{arn}": {text}' for arn, text in texts.items())
-        click.echo(f"{{{each}}}" if len(texts) > 1 else next(iter(texts.values())))
+        members = ",\n".join(f'"{arn}": {text}' for arn, text in texts.items())
+        click.echo(f"{{{members}}}" if len(texts) > 1 else next(iter(texts.values())))
     for name, text in policies.items():
         click.echo(f"# Vault policy for {name}\n{text}", nl=False)
 
@@ -172,11 +181,11 @@ def keys(inventory: str, topics: Sequence[str], client: Path) -> None:
       strongbox messages keys -i inventories/prod.py
       strongbox messages keys -i inventories/prod.py '*'
     """
-    wanted = declared(inventory).messages
-    names = topics or [*wanted.topics]
+    message_settings = declared(inventory).messages
+    names = topics or [*message_settings.topics]
     if not names:
         raise OneLine("messages_topics is empty: name a topic, or '*' for all topics")
-    _ask("message_keys", inventory, client, wanted, names=names)
+    _ask("message_keys", inventory, client, message_settings, names=names)
 
 
 @messages.command()
@@ -236,16 +245,20 @@ def disable(
 def _ask(
     module: str, inventory: str, client: Path, settings: MessagesSettings, **asked: object
 ) -> NoReturn:
-    # A default need not be a value that can be given.
+    """Run the topic-scanning `module` in a subprocess with the message settings, and exit with its
+    code.
+    """
+    # Omit defaults: a default is not always valid as an explicit value.
     declared = settings.model_dump_json(exclude_defaults=True)
     files = {client: f"create it with `strongbox client -i {inventory} --operator admin`"}
     run_apart(module, files, declared=declared, client=str(client), **asked)
 
 
 def run_apart(module: str, files: Mapping[Path, str], **asked: object) -> NoReturn:
-    """Ends with what a module of this package says that reads topics.
+    """Run a module of this package that reads topics in a subprocess, and exit with its exit code.
 
-    :param files: that it needs, and what makes each.
+    :param files: the files that the module needs, each with a hint on how to create it.
+    :param asked: keyword arguments for the module, passed as JSON on standard input.
     """
     for needed in ("confluent_kafka", "strongbox_messages"):
         if find_spec(needed) is None:
@@ -257,29 +270,30 @@ def run_apart(module: str, files: Mapping[Path, str], **asked: object) -> NoRetu
     for file, remedy in files.items():
         if not file.exists():
             raise OneLine(f"{file} is missing: {remedy}")
-    words = [sys.executable, "-m", f"strongbox.cli.{module}"]
-    sys.exit(subprocess.run(words, input=json.dumps(asked), text=True).returncode)
+    argv = [sys.executable, "-m", f"strongbox.cli.{module}"]
+    sys.exit(subprocess.run(argv, input=json.dumps(asked), text=True).returncode)
 
 
 def to_do(application: ApplicationMessages, inventory: str, before: Sequence[str]) -> list[str]:
-    """What the operator has to do until messages pass, one line each.
+    """Return the steps that the operator must still take so that readers accept the writers'
+    signatures.
 
-    :param before: public signing keys that the application had.
+    :param before: the public signing keys that the application had before this command.
     """
 
-    def replace(name: str) -> str:
+    def replace_step(name: str) -> str:
         command = f"strongbox messages settings -i {inventory} {name}"
         return f"replace {MESSAGES} of {name} with the output of `{command}`"
 
     name = application.name
     lines = [
         f"{writer} has no signing key yet, so {name} would refuse its messages: create the "
-        f"bundle of {writer}, then {replace(name)}"
+        f"bundle of {writer}, then {replace_step(name)}"
         for writer in application.unknown_writers()
     ]
     if application.signing_keys() != before:
         lines += [
-            f"the signing key is new: before {name} uses it, {replace(reader)}"
+            f"the signing key is new: before {name} uses it, {replace_step(reader)}"
             for reader in application.readers()
         ]
     return lines

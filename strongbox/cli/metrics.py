@@ -1,4 +1,6 @@
-"""`strongbox metrics`: what Prometheus and Grafana need to show the cluster."""
+"""``strongbox metrics``: writes the Prometheus configuration and a Grafana dashboard for
+a cluster.
+"""
 
 from __future__ import annotations
 
@@ -62,43 +64,43 @@ def metrics(inventory: str, out: Path | None, location: str, renew: bool, forget
             "no host serves metrics: set metrics_port in group_data/all.py, such as 9100, and run "
             "deploys/site.py"
         )
-    before = identities.last(*record)
-    told = before.told if before else Told()
-    confirmed, out = bool(out), out or Path(told.out or "metrics")
+    previous = identities.last(*record)
+    saved_options = previous.told if previous else Told()
+    is_out_given, out = bool(out), out or Path(saved_options.out or "metrics")
     folder = out / cluster.name
-    issues = renew or not (before and (folder / client_bundle.IDENTITY).exists())
-    if issues and before and not confirmed:
-        issuer.require_signed_output(before)
+    needs_certificate = renew or not (previous and (folder / client_bundle.IDENTITY).exists())
+    if needs_certificate and previous and not is_out_given:
+        issuer.require_signed_output(previous)
     location, in_doubt = client_bundle.place_before(
-        location, told, folder / "prometheus.yml", _PLACE
+        location, saved_options, folder / "prometheus.yml", _PLACE
     )
-    place = client_bundle.place_of(folder, location)
+    target_dir = client_bundle.place_of(folder, location)
     config = folder / "prometheus.yml"
     try:
         had_server_name = config.exists() and EXPORTER_NAME.encode() in config.read_bytes()
         folder.mkdir(mode=0o700, parents=True, exist_ok=True)
-        if issues:
+        if needs_certificate:
             client_bundle.for_prometheus(folder, issuer)
-        for name, content in scrape.files(cluster.name, hosts, place).items():
+        for name, content in scrape.files(cluster.name, hosts, target_dir).items():
             files.write(folder / name, content, 0o644)
-        now = Told(str(out), location and place)
-        known = identities.last(*record)
-        if known and issues:
-            issuer.sign(known.authority, manifest.output_entry(known, now.out))
-        if known and known.told != now:
-            identities.record(record[0], replace(known, told=now))
+        new_options = Told(str(out), location and target_dir)
+        current = identities.last(*record)
+        if current and needs_certificate:
+            issuer.sign(current.authority, manifest.output_entry(current, new_options.out))
+        if current and current.told != new_options:
+            identities.record(record[0], replace(current, told=new_options))
     except OSError as error:
         raise OneLine(
             f"{error.filename or folder}: {error.strerror}: check that this path is writable, then "
             "run again"
         ) from None
-    click.echo(f"{folder}: {len(hosts)} hosts; copy it to {place} on the Prometheus server")
+    click.echo(f"{folder}: {len(hosts)} hosts; copy it to {target_dir} on the Prometheus server")
     if in_doubt:
         click.echo(f"  {client_bundle.doubt(folder)}")
-    if before and not had_server_name:
+    if previous and not had_server_name:
         click.echo(
             f"  The scrape job checks server_name {EXPORTER_NAME}. After an upgrade of strongbox, "
             "run deploys/site.py before Prometheus loads it: see `strongbox help metrics`"
         )
-    click.echo(f"  prometheus --config.file={shlex.quote(f'{place}/prometheus.yml')}")
+    click.echo(f"  prometheus --config.file={shlex.quote(f'{target_dir}/prometheus.yml')}")
     click.echo("  Grafana: Dashboards, New, Import, dashboard.json")

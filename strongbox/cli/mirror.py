@@ -1,4 +1,6 @@
-"""`strongbox mirror`: what MirrorMaker needs to copy topics between two clusters, both ways."""
+"""``strongbox mirror``: configures MirrorMaker 2 to mirror topics between two clusters,
+both ways.
+"""
 
 from __future__ import annotations
 
@@ -31,7 +33,8 @@ from strongbox.roles.tls.client_bundle import Bundle, Client, Issuer
 from strongbox.site import name_problem, servers
 
 _NAME, _FILE = "mirror", "mirror.properties"
-# Rights are declared on each side: who copies them could give itself any.
+# ACLs are declared in each cluster, not mirrored: a principal that may copy ACLs could grant itself
+# any.
 RIGHTS = (
     "Read, Write, Create, Alter, Describe, DescribeConfigs, AlterConfigs topic *",
     "Read, Describe group *",
@@ -43,11 +46,11 @@ _SETTINGS = {
     **{f"{topic}.storage.replication.factor": "-1" for topic in ("config", "offset", "status")},
 }
 _OF_CLUSTERS = {
-    # What was copied since comes twice when MirrorMaker is killed.
+    # If MirrorMaker is killed, the records copied since the last flush are duplicated.
     "offset.flush.interval.ms": "10000",
     **{f"consumer.{name}": value for name, value in CONSUMER.items()},
     **{f"producer.{name}": value for name, value in PRODUCER.items()},
-    # With several on the way, this keeps their order, and what is sent again comes once.
+    # Idempotence keeps several requests in flight in order, and deduplicates retries.
     "producer.max.in.flight.requests.per.connection": "5",
     "producer.enable.idempotence": "true",
 }
@@ -120,17 +123,17 @@ def mirror(
     for cluster in clusters:
         bundle = _identity(cluster, out, location, renew)
         lines += _connects(cluster, bundle)
-    place = bundle.place.removesuffix(f"/{cluster.name}/{_NAME}")
+    target_dir = bundle.place.removesuffix(f"/{cluster.name}/{_NAME}")
     files.write(out / _FILE, "\n".join([*_both_ways(clusters), *lines, ""]).encode())
-    click.echo(f"{out}: copy it to {place} on the MirrorMaker machine, and run there")
-    click.echo(f"  bin/connect-mirror-maker.sh {place}/{_FILE}")
+    click.echo(f"{out}: copy it to {target_dir} on the MirrorMaker machine, and run there")
+    click.echo(f"  bin/connect-mirror-maker.sh {target_dir}/{_FILE}")
     if bundle.in_doubt:
         click.echo(f"  {client_bundle.doubt(out)}")
-    if refusing := [cluster for cluster in clusters if not _is_allowed(cluster)]:
-        have = "have" if refusing[1:] else "has"
-        who = " and ".join(cluster.name for cluster in refusing)
-        click.echo(f"  {who} {have} to grant MirrorMaker these ACLs in access_acls:")
-        denied = [*chain(*map(_denied, refusing))]
+    if lacking_acls := [cluster for cluster in clusters if not _is_allowed(cluster)]:
+        have = "have" if lacking_acls[1:] else "has"
+        cluster_names = " and ".join(cluster.name for cluster in lacking_acls)
+        click.echo(f"  {cluster_names} {have} to grant MirrorMaker these ACLs in access_acls:")
+        denied = [*chain(*map(_denied, lacking_acls))]
         more = f', "may_not": {denied}' if denied else ""
         click.echo(f'  "{_NAME}": {{"may": {[*RIGHTS]}{more}}}')
 
@@ -141,12 +144,15 @@ def _is_allowed(cluster: Cluster) -> bool:
 
 
 def _denied(cluster: Cluster) -> tuple[str, ...]:
-    """Who writes to the topics of Connect's workers has them run any connector."""
+    """Return the DENY rules that keep MirrorMaker out of the Connect workers' internal topics.
+
+    A principal that can write to those topics can make the workers run any connector.
+    """
     return tuple(f"All topic {name}*" for name in cluster.topics_of_workers)
 
 
 def _warnings(clusters: Sequence[Cluster]) -> Iterator[str]:
-    """Of what is copied otherwise than one would expect."""
+    """Yield a warning for each topic that MirrorMaker would skip, rename or fail to copy."""
     if not any(cluster.access.topics for cluster in clusters):
         yield (
             "access_topics: neither cluster declares a topic, so MirrorMaker copies nothing: "
@@ -164,8 +170,8 @@ def _warnings(clusters: Sequence[Cluster]) -> Iterator[str]:
                     f"{name}: MirrorMaker names the mirrored topic {source.name}.{name}, and "
                     "never mirrors it back: use a name that does not end in heartbeats"
                 )
-        takes, less = (_largest_message(cluster) for cluster in (source, target))
-        if takes > less and (
+        limit, lower = (_largest_message(cluster) for cluster in (source, target))
+        if limit > lower and (
             topics := [
                 name
                 for name, topic in source.access.topics.items()
@@ -173,35 +179,42 @@ def _warnings(clusters: Sequence[Cluster]) -> Iterator[str]:
             ]
         ):
             yield (
-                f"{source.name} accepts messages of up to {takes} bytes, but {target.name} only "
-                f"{less}: the first larger message stops the mirroring. Raise {_LARGEST} in the "
+                f"{source.name} accepts messages of up to {limit} bytes, but {target.name} only "
+                f"{lower}: the first larger message stops the mirroring. Raise {_LARGEST} in the "
                 f"target's kafka_config, or declare {_LARGEST_OF_TOPIC} for {few(topics)}"
             )
 
 
 def _largest_message(cluster: Cluster) -> int:
-    """That a topic takes which has no limit of its own."""
+    """Return the cluster's message size limit for topics that set no limit of their own."""
     return int((cluster.kafka.config if cluster.kafka else {}).get(_LARGEST, 1048588))
 
 
 def _places(
     clusters: Sequence[Cluster], inventories: Sequence[str], out: Path
 ) -> dict[str, tuple[str, str]]:
-    """See `mirror_copied.report`. No place of an earlier time stays."""
-    found = {}
+    """Return the `places` argument of `mirror_copied.report`, and delete offset files of earlier
+    runs.
+
+    For each cluster whose Connect workers mirror, it has the offset file's path and the command
+    that starts the mirror.
+    """
+    by_cluster = {}
     for target, source, inventory in zip(clusters, reversed(clusters), inventories, strict=True):
         file = out / target.name / "places" / f"{names_of_mirror(source.name)[0]}.json"
         file.unlink(missing_ok=True)
         if source.name in target.connectors.mirrors:
             start = shlex.join(["pyinfra", inventory, "deploys/connectors.py"])
-            found[target.name] = str(file), start
-    return found
+            by_cluster[target.name] = str(file), start
+    return by_cluster
 
 
 def _ask(
     clusters: Sequence[Cluster], out: Path, resume: bool, places: Mapping[str, tuple[str, str]]
 ) -> NoReturn:
-    """Ends with what `mirror_copied` says."""
+    """Run `mirror_copied` in a subprocess for ``--lag`` or ``--resume``, and exit with its exit
+    code.
+    """
     topics = {cluster.name: [*cluster.access.topics] for cluster in clusters}
     files = {name: out / name / _NAME / client_bundle.LIBRDKAFKA for name in topics}
     run_apart(
@@ -228,13 +241,16 @@ def _identity(cluster: Cluster, out: Path, location: str, renew: bool) -> Bundle
 
 
 def _connects(cluster: Cluster, bundle: Bundle) -> Iterator[str]:
-    """How that cluster is reached."""
+    """Yield the lines of mirror.properties with which MirrorMaker connects to `cluster`."""
     for line in (bundle.folder / client_bundle.JAVA).read_text().splitlines():
         yield line if line.startswith("#") else f"{cluster.name}.{line}"
     yield from (f"{cluster.name}.{name}={value}" for name, value in _OF_CLUSTERS.items())
 
 
 def _both_ways(clusters: Sequence[Cluster]) -> Iterator[str]:
+    """Yield the lines of mirror.properties that hold the common settings and both replication
+    flows.
+    """
     yield f"clusters={','.join(cluster.name for cluster in clusters)}"
     yield from (f"{name}={value}" for name, value in _SETTINGS.items())
     for source, target in (clusters, reversed(clusters)):
@@ -242,8 +258,12 @@ def _both_ways(clusters: Sequence[Cluster]) -> Iterator[str]:
         topics = ",".join(source.access.topics).replace(".", "[.]")
         yield f"{flow}.enabled={'true' if topics else 'false'}"
         yield f"{flow}.topics={topics}"
-        # MirrorMaker begins with what it had stored before, and reads this a moment later. A topic
-        # that has turned would go round and round meanwhile.
-        told = (topics, *(server for each in clusters for server in servers(each, "CLIENT")))
-        digest = sha256(" ".join(told).encode()).hexdigest()[:8]
+        # MirrorMaker starts with its stored configuration and reads this file a moment later.
+        # Meanwhile a topic whose direction was reversed would be mirrored in a loop, so each
+        # configuration gets its own storage topic.
+        digest_inputs = (
+            topics,
+            *(server for each in clusters for server in servers(each, "CLIENT")),
+        )
+        digest = sha256(" ".join(digest_inputs).encode()).hexdigest()[:8]
         yield f"{target.name}.config.storage.topic=mm2-configs.{source.name}.{digest}.internal"

@@ -1,8 +1,8 @@
-"""How far MirrorMaker has copied topics, and where it is to go on.
+"""Measures MirrorMaker's replication lag, and sets the offsets from which it resumes.
 
-What it has copied ends with the newest messages that the other cluster has, and these are looked
-for here: the last that is found, as some come twice and others are compacted away. A process of its
-own, as `message_keys` is.
+Progress is found by searching the source for the target's newest messages. The last match counts,
+because some messages are duplicated and others are removed by compaction. Runs as a separate
+process, for the reasons given in `message_keys`.
 """
 
 from __future__ import annotations
@@ -35,17 +35,18 @@ from strongbox.cli.command import OneLine
 from strongbox.cli.message_keys import ERRORS, TIMEOUT, main, reason
 from strongbox.roles.common import files
 
-# From an offset that a partition does not have, MirrorMaker goes to its beginning. Nothing else
-# says so to workers: they refuse -1, and asked to forget an offset those of 3.9 never answer.
+# An out-of-range offset, which makes MirrorMaker start at the partition's beginning. Workers offer
+# no other way: they reject -1, and in Kafka 3.9 they never answer a request to delete an offset.
 _BEGINNING = 1 << 62
-_AT_ONCE = 8  # topics
-_COUNTED = 10_000  # messages that are read to count them; of more, offsets tell
-_LAST = 100  # offsets among which there is a message: those that end transactions are none
-Mark = tuple[bytes | None, bytes | None, int]  # by which a message is the same in both clusters
+_AT_ONCE = 8
+_COUNTED = 10_000  # a larger lag is estimated from offsets, without reading the messages
+_LAST = 100  # enough to include a message, as transaction markers take offsets too
+# Key, value and timestamp, which identify a message in both clusters.
+Mark = tuple[bytes | None, bytes | None, int]
 
 
 class Part(NamedTuple):
-    """A partition: offsets of its first message and of the next one."""
+    """A range of offsets in a partition, from `first` up to but excluding `end`."""
 
     number: int
     first: int
@@ -54,9 +55,9 @@ class Part(NamedTuple):
 
 @dataclass(frozen=True)
 class Side:
-    """Each thread has its own.
+    """A client for one of the two mirrored clusters. Each thread needs its own instance.
 
-    :param settings: of librdkafka.
+    :param settings: librdkafka's settings.
     """
 
     name: str
@@ -73,7 +74,7 @@ class Side:
         return Consumer({**own, **self.settings})
 
     def silent(self) -> str:
-        """Why no broker answers, if none does."""
+        """Return the reason why no broker responds, or an empty string if one does."""
         try:
             self.consumer.list_topics(timeout=TIMEOUT)
         except KafkaException as error:
@@ -81,11 +82,11 @@ class Side:
         return ""
 
     def numbers(self, topic: str) -> list[int]:
-        """Of its partitions; none where there is no such topic."""
-        found = self.consumer.list_topics(topic, TIMEOUT).topics[topic]
-        if found.error and found.error.code() != KafkaError.UNKNOWN_TOPIC_OR_PART:
-            raise KafkaException(found.error)
-        return [*found.partitions]
+        """Return the topic's partition numbers; empty if the topic does not exist."""
+        metadata = self.consumer.list_topics(topic, TIMEOUT).topics[topic]
+        if metadata.error and metadata.error.code() != KafkaError.UNKNOWN_TOPIC_OR_PART:
+            raise KafkaException(metadata.error)
+        return [*metadata.partitions]
 
     def parts(self, topic: str) -> list[Part]:
         return [
@@ -96,17 +97,19 @@ class Side:
         ]
 
     def hidden(self, topic: str, parts: Sequence[Part]) -> int:
-        """How many messages come when the transactions have ended that are still open."""
-        hasty = self._consumer("read_uncommitted")
+        """Return the number of offsets beyond the ends of `parts`, which open transactions still
+        hide.
+        """
+        reader = self._consumer("read_uncommitted")
         return sum(
-            hasty.get_watermark_offsets(TopicPartition(topic, item.number), TIMEOUT)[1] - item.end
+            reader.get_watermark_offsets(TopicPartition(topic, item.number), TIMEOUT)[1] - item.end
             for item in parts
         )
 
     def read(self, topic: str, parts: Sequence[Part], done: set[int]) -> Iterator[Message]:
-        """All messages that these have, and none that came since.
+        """Yield all messages in the offset ranges `parts`, and none that were written later.
 
-        :param done: numbers of partitions of which no more is wanted.
+        :param done: partitions to stop reading; the caller may add to the set while iterating.
         """
         ends = {item.number: item.end for item in parts if item.first < item.end}
         self.consumer.assign(
@@ -123,27 +126,27 @@ class Side:
             if error and error.code() != KafkaError._PARTITION_EOF:
                 raise KafkaException(error)
             if number is None or next_ is None or number not in ends:
-                continue  # written since
+                continue  # written after the range was fetched
             if not error:
                 next_ += 1
                 if next_ <= ends[number] and number not in done:
                     yield message
-            # A new leader may say for a moment that a partition ends earlier.
+            # Rely on offsets, not EOF: a new leader may briefly report an earlier end.
             if next_ >= ends[number]:
                 del ends[number]
 
     def since(self, topic: str, parts: Sequence[Part], times: Mapping[int, int]) -> list[Part]:
-        """Partitions from the first message on that is as new."""
-        asked = [
+        """Return `parts`, each starting at its first offset at or after ``times[partition]``."""
+        queries = [
             TopicPartition(topic, item.number, times[item.number])
             for item in parts
             if item.number in times
         ]
-        found = self.consumer.offsets_for_times(asked, TIMEOUT) if asked else []
-        for item in found:
+        offsets = self.consumer.offsets_for_times(queries, TIMEOUT) if queries else []
+        for item in offsets:
             if item.error:
                 raise KafkaException(item.error)
-        begins = {item.partition: item.offset for item in found}
+        begins = {item.partition: item.offset for item in offsets}
         return [
             item._replace(first=item.end if (at := begins.get(item.number, 0)) < 0 else
                           max(item.first, at))
@@ -152,46 +155,49 @@ class Side:
 
     def setting(self, topic: str, name: str) -> str:
         admin = AdminClient({"log_level": 0, **self.settings})
-        asked = ConfigResource(ConfigResource.Type.TOPIC, topic)
-        (answer,) = admin.describe_configs([asked], request_timeout=TIMEOUT).values()
-        return str(answer.result()[name].value)
+        resource = ConfigResource(ConfigResource.Type.TOPIC, topic)
+        (future,) = admin.describe_configs([resource], request_timeout=TIMEOUT).values()
+        return str(future.result()[name].value)
 
     def write(self, topic: str, messages: Iterable[tuple[bytes, bytes]]) -> None:
-        """By their keys, in their order, as Java does."""
-        own = {"partitioner": "murmur2_random", "log_level": 0, "enable.idempotence": True}
-        producer, refused = Producer({**own, **self.settings}), list[KafkaError]()
+        """Produce key-value pairs to `topic` in order, partitioned by key as the Java
+        client does.
+        """
+        defaults = {"partitioner": "murmur2_random", "log_level": 0, "enable.idempotence": True}
+        producer, errors = Producer({**defaults, **self.settings}), list[KafkaError]()
         for key, value in messages:
             producer.produce(
                 topic, value, key,
-                on_delivery=lambda error, _: refused.append(error) if error else None,
+                on_delivery=lambda error, _: errors.append(error) if error else None,
             )  # fmt: skip
         producer.flush()
-        if refused:
-            raise KafkaException(refused[0])
+        if errors:
+            raise KafkaException(errors[0])
 
 
 def _mark(message: Message, own_time: bool) -> Mark:
-    """MirrorMaker gives a copy the time that the message has at its source.
+    """Return a message's key, value and timestamp, which MirrorMaker preserves in the copy.
 
-    :param own_time: the target gives it another.
+    :param own_time: the target topic uses LogAppendTime, so the timestamp is ignored.
     """
     return message.key(), message.value(), 0 if own_time else message.timestamp()[1]
 
 
 def _newest(topic: str, side: Side) -> dict[int, list[Message]]:
-    """The last messages of each partition."""
-    found = dict[int, list[Message]]()
-    ends = [item._replace(first=max(item.first, item.end - _LAST)) for item in side.parts(topic)]
-    for message in side.read(topic, ends, set()):
-        found.setdefault(message.partition() or 0, []).append(message)
-    return found
+    """Return the last messages of each partition of `topic`, by partition number."""
+    by_partition = dict[int, list[Message]]()
+    tails = [item._replace(first=max(item.first, item.end - _LAST)) for item in side.parts(topic)]
+    for message in side.read(topic, tails, set()):
+        by_partition.setdefault(message.partition() or 0, []).append(message)
+    return by_partition
 
 
 def copied(topic: str, source: Side, target: Side) -> tuple[list[Part], list[int]]:
-    """What the target does not have of the source's partitions, and numbers of those of which the
-    source does not have the target's newest message.
+    """Find the offsets of `topic` in the source cluster that the target does not have yet.
 
-    :raises OneLine: where there is no such topic.
+    :return: the unmirrored range of each partition, and the numbers of the partitions whose newest
+        message in the target is missing from the source.
+    :raises OneLine: if the source has no such topic.
     """
     parts = source.parts(topic)
     if not parts:
@@ -200,54 +206,56 @@ def copied(topic: str, source: Side, target: Side) -> tuple[list[Part], list[int
             "cluster"
         )
     newest = _newest(topic, target)
-    # The newest may have been compacted away, but not all before it.
-    compacts = bool(newest) and "compact" in source.setting(topic, "cleanup.policy")
-    begins = {
-        number: min(item.timestamp()[1] for item in (some if compacts else some[-1:]))
-        for number, some in newest.items()
+    # Compaction may have removed the newest message from the source, but not all before it.
+    is_compacted = bool(newest) and "compact" in source.setting(topic, "cleanup.policy")
+    start_times = {
+        number: min(item.timestamp()[1] for item in (messages if is_compacted else messages[-1:]))
+        for number, messages in newest.items()
     }
-    near = source.since(topic, parts, begins)
-    own_time = {
-        number: some[-1].timestamp()[0] == TIMESTAMP_LOG_APPEND_TIME
-        for number, some in newest.items()
+    recent_ranges = source.since(topic, parts, start_times)
+    uses_append_time = {
+        number: messages[-1].timestamp()[0] == TIMESTAMP_LOG_APPEND_TIME
+        for number, messages in newest.items()
     }
-    # Such a time is later than the source's, by as much as the copy was late.
-    begin = [whole if own_time.get(item.number) else item
-             for item, whole in zip(near, parts, strict=True)]  # fmt: skip
+    # LogAppendTime is later than the source's timestamp by the lag, so search the whole partition.
+    begin = [whole if uses_append_time.get(item.number) else item
+             for item, whole in zip(recent_ranges, parts, strict=True)]  # fmt: skip
     marks = {
-        number: [_mark(item, own_time[number]) for item in some] for number, some in newest.items()
+        number: [_mark(item, uses_append_time[number]) for item in messages]
+        for number, messages in newest.items()
     }
-    # Messages can be the same, too.
-    there = {number: Counter(some) for number, some in marks.items()}
-    recent = {number: deque[Mark](maxlen=len(some)) for number, some in marks.items()}
-    after, met = dict[int, int](), set[int]()
+    # Counted, as several messages can be identical.
+    unmatched = {number: Counter(messages) for number, messages in marks.items()}
+    recent = {number: deque[Mark](maxlen=len(messages)) for number, messages in marks.items()}
+    resume_at, matched = dict[int, int](), set[int]()
     done = {item.number for item in parts} - newest.keys()
     for message in source.read(topic, begin, done):
         number, next_ = message.partition() or 0, (message.offset() or 0) + 1
-        mark, last = _mark(message, own_time[number]), marks[number][-1]
-        # In its place there is a newer one with its key then.
-        if mark == last or (compacts and mark[0] == last[0] and mark[2] >= last[2]):
-            met.add(number)
-        if own_time[number]:
-            # Those before it tell which of several it is; if they do not, none may be left out.
+        mark, last = _mark(message, uses_append_time[number]), marks[number][-1]
+        # Compaction may have replaced the message by a newer one with the same key.
+        if mark == last or (is_compacted and mark[0] == last[0] and mark[2] >= last[2]):
+            matched.add(number)
+        if uses_append_time[number]:
+            # The preceding messages distinguish identical ones. If they do not, take the first
+            # match, so that no message is skipped.
             recent[number].append(mark)
             if mark == last:
-                after.setdefault(number, next_)
+                resume_at.setdefault(number, next_)
                 if [*recent[number]] == marks[number]:
-                    after[number] = next_
+                    resume_at[number] = next_
                     done.add(number)
-        elif there[number][mark]:
-            there[number][mark] -= 1
-            after[number] = next_
-            if not there[number][last]:
+        elif unmatched[number][mark]:
+            unmatched[number][mark] -= 1
+            resume_at[number] = next_
+            if not unmatched[number][last]:
                 done.add(number)
-    lacks = [
+    diverged = [
         item.number
-        for item, whole in zip(near, parts, strict=True)
-        # Where nothing older is left, it was deleted for its age.
-        if item.number in newest.keys() - met and not 0 < whole.first == item.first
+        for item, whole in zip(recent_ranges, parts, strict=True)
+        # If nothing older is left in the source, retention deleted the message.
+        if item.number in newest.keys() - matched and not 0 < whole.first == item.first
     ]
-    return [item._replace(first=after.get(item.number, item.first)) for item in begin], lacks
+    return [item._replace(first=resume_at.get(item.number, item.first)) for item in begin], diverged
 
 
 def _count(topic: str, source: Side, rest: Sequence[Part]) -> int:
@@ -258,67 +266,87 @@ def _count(topic: str, source: Side, rest: Sequence[Part]) -> int:
 
 
 class Said(NamedTuple):
-    """:ivar place: where workers go on in the topic."""
+    """The outcome of a lag or resume request for one topic.
+
+    :ivar line: the text to print.
+    :ivar place: the offsets from which Connect workers resume mirroring the topic.
+    """
 
     line: str
     place: Sequence[object] = ()
 
 
 def go_on(topic: str, source: Side, target: Side, by_workers: bool = False) -> Said:
-    """Notes what the target has, as MirrorMaker does: it may have come another way.
+    """Set MirrorMaker's offsets for `topic` so that it skips the messages that the target already
+    has.
 
-    :param by_workers: the target's workers copy, so the notes are returned instead.
-    :raises OneLine: when the target has more.
+    Those messages may have reached the target another way, such as mirroring in the other
+    direction.
+
+    :param by_workers: the target's Connect workers mirror, so return the offsets instead of storing
+        them.
+    :raises OneLine: if the target has messages that the source lacks.
     """
-    rest, lacks = copied(topic, source, target)
-    if lacks:
+    lag, diverged = copied(topic, source, target)
+    if diverged:
         raise OneLine(
             f"{topic}: {target.name} has messages that {source.name} does not have: first run "
             f"MirrorMaker from {target.name} to {source.name} until they are copied, then run "
             "--resume again (see `strongbox help other-site`)"
         )
-    ends = {item.number: item.end for item in target.parts(topic)}
-    notes = f"mm2-offsets.{source.name}.internal"
-    # In a cluster that was made again there is neither.
-    if not by_workers and (any(ends.values()) or target.numbers(notes)):
-        target.write(notes, (_offset(source.name, topic, item) for item in rest))
-    syncs = f"mm2-offset-syncs.{target.name}.internal"
-    if source.numbers(syncs):
-        source.write(syncs, (_sync(topic, item, ends.get(item.number, 0)) for item in rest))
+    target_ends = {item.number: item.end for item in target.parts(topic)}
+    offsets_topic = f"mm2-offsets.{source.name}.internal"
+    # A rebuilt cluster has neither messages nor an offsets topic.
+    if not by_workers and (any(target_ends.values()) or target.numbers(offsets_topic)):
+        target.write(offsets_topic, (_offset(source.name, topic, item) for item in lag))
+    syncs_topic = f"mm2-offset-syncs.{target.name}.internal"
+    if source.numbers(syncs_topic):
+        source.write(
+            syncs_topic, (_sync(topic, item, target_ends.get(item.number, 0)) for item in lag)
+        )
     return Said(
-        f"{topic}: {target.name} will receive {_count(topic, source, rest)} remaining messages, "
+        f"{topic}: {target.name} will receive {_count(topic, source, lag)} remaining messages, "
         "and all new ones",
-        [_of_workers(source.name, topic, item) for item in rest if by_workers],
+        [_of_workers(source.name, topic, item) for item in lag if by_workers],
     )
 
 
 def _offset(source: str, topic: str, item: Part) -> tuple[bytes, bytes]:
-    """After which message MirrorMaker goes on."""
-    of = _partition(source, topic, item)
-    return _packed(["MirrorSourceConnector", of]), _packed({"offset": item.first - 1})
+    """Return the key and value of the offsets record that makes MirrorMaker resume at
+    `item.first`.
+    """
+    partition = _partition(source, topic, item)
+    return _packed(["MirrorSourceConnector", partition]), _packed({"offset": item.first - 1})
 
 
 def _of_workers(source: str, topic: str, item: Part) -> object:
-    """The same for Connect's REST port."""
+    """Return the offset for Connect's REST API that makes mirroring resume at `item.first`."""
     after = item.first - 1 if item.first else _BEGINNING
     return {"partition": _partition(source, topic, item), "offset": {"offset": after}}
 
 
 def _partition(source: str, topic: str, item: Part) -> object:
-    """In MirrorMaker's own order."""
+    """Return Connect's source partition object, with its keys in the order that
+    MirrorMaker uses.
+    """
     return {"cluster": source, "partition": item.number, "topic": topic}
 
 
 def _packed(value: object) -> bytes:
-    """As MirrorMaker writes it, which compares bytes."""
+    """Encode `value` as JSON without spaces, exactly as MirrorMaker does, since it compares the
+    bytes.
+    """
     return json.dumps(value, separators=(",", ":")).encode()
 
 
 def _sync(topic: str, item: Part, end: int) -> tuple[bytes, bytes]:
-    """Which message is the target's last, by which MirrorMaker finds out where groups are there.
+    """Return the key and value of an offset-sync record, with which MirrorMaker translates group
+    offsets.
 
-    :param end: of the target's partition. One that is new begins before the first: that takes back
-        all that was known of a former one.
+    The record pairs the source and target offsets of the last mirrored message.
+
+    :param end: the end offset of the target's partition. For a new, empty one both offsets are -1,
+        which discards the syncs of any former partition.
     """
     name = topic.encode()
     last = (item.first - 1, end - 1) if end else (-1, -1)
@@ -326,14 +354,16 @@ def _sync(topic: str, item: Part, end: int) -> tuple[bytes, bytes]:
 
 
 def told(topic: str, source: Side, target: Side) -> Said:
-    rest, _ = copied(topic, source, target)
+    lag, _ = copied(topic, source, target)
     return Said(
-        f"{topic}: {_count(topic, source, rest)} messages are not mirrored to {target.name} yet"
+        f"{topic}: {_count(topic, source, lag)} messages are not mirrored to {target.name} yet"
     )
 
 
 def last(topic: str, source: Side, target: Side) -> Said:
-    """What is known of a source that is gone."""
+    """Report the time of the newest message in the target, for use when the source is
+    unreachable.
+    """
     times = [some[-1].timestamp()[1] / 1000 for some in _newest(topic, target).values()]
     at = f"{datetime.fromtimestamp(max(times), UTC):%Y-%m-%d %H:%M:%S} UTC" if times else "never"
     return Said(
@@ -348,43 +378,44 @@ def report(
     resume: bool,
     places: Mapping[str, tuple[str, str]] | None = None,
 ) -> Iterator[str]:
-    """
-    :param sides: each cluster's name, and a file with librdkafka's settings.
-    :param topics: by the cluster where applications write them.
-    :param resume: have MirrorMaker go on after what is there.
-    :param places: by each cluster whose workers copy, the file for their place, and the command
-        that starts them.
-    :raises OneLine: at the end, with what could not be told or done.
+    """Yield each topic's replication lag or, with `resume`, set its offsets and yield the result.
+
+    :param sides: each cluster's name, and the path of its librdkafka settings.
+    :param topics: the topic names, by the cluster in which applications write them.
+    :param resume: make MirrorMaker continue after the messages that the target already has.
+    :param places: for each cluster whose Connect workers mirror, the file to write their offsets to
+        and the command that starts them.
+    :raises OneLine: at the end, if a cluster or topic failed.
     """
     failed = []
     first, second = (Side(name, _settings(Path(file))) for name, file in sides)
-    gone = {side.name: why for side in (first, second) if (why := side.silent())}
-    failed += [f"{name} does not answer: {why}" for name, why in gone.items()]
+    down = {side.name: cause for side in (first, second) if (cause := side.silent())}
+    failed += [f"{name} does not answer: {cause}" for name, cause in down.items()]
     for source, target in ((first, second), (second, first)):
-        if target.name in gone or (resume and gone):
+        if target.name in down or (resume and down):
             continue
         file, start = (places or {}).get(target.name, ("", ""))
-        place, before = list[object](), len(failed)
+        offsets, earlier_failures = list[object](), len(failed)
         resumed = partial(go_on, by_workers=bool(file))
-        act = last if source.name in gone else resumed if resume else told
+        action = last if source.name in down else resumed if resume else told
         with ThreadPoolExecutor(_AT_ONCE) as pool:
             jobs = {
-                topic: pool.submit(act, topic, replace(source), replace(target))
+                topic: pool.submit(action, topic, replace(source), replace(target))
                 for topic in topics[source.name]
             }
             for topic, job in jobs.items():
                 try:
-                    said = job.result()
-                    place += said.place
-                    yield said.line
+                    result = job.result()
+                    offsets += result.place
+                    yield result.line
                 except OneLine as error:
                     failed.append(error.message)
                 except ERRORS as error:
                     failed.append(f"{topic}: {reason(error)}")
-        # With half a place, workers would copy the other topics anew.
-        if file and len(failed) == before:
-            if place:
-                _keep(Path(file), place)
+        # With incomplete offsets, the workers would copy the other topics from the beginning.
+        if file and len(failed) == earlier_failures:
+            if offsets:
+                _keep(Path(file), offsets)
                 start += f" --data {shlex.quote(f'connectors_offsets={Path(file).parent}')}"
             yield f"to resume the workers of {target.name} from these offsets, run: {start}"
     if failed:
@@ -403,12 +434,14 @@ def _keep(file: Path, place: Sequence[object]) -> None:
 
 
 def _settings(file: Path) -> dict[str, str]:
-    """Paths in it are those of another machine, where MirrorMaker runs."""
-    found = load(file)
-    there = found.get("ssl.ca.location", "").rpartition("/")[0]
+    """Load a bundle's librdkafka settings, rewriting its paths from the MirrorMaker machine to this
+    one.
+    """
+    loaded = load(file)
+    base = loaded.get("ssl.ca.location", "").rpartition("/")[0]
     return {
-        name: value.replace(f"{there}/", f"{file.parent.absolute()}/", 1) if there else value
-        for name, value in found.items()
+        name: value.replace(f"{base}/", f"{file.parent.absolute()}/", 1) if base else value
+        for name, value in loaded.items()
     }
 
 

@@ -1,4 +1,6 @@
-"""References made from the roles' own declarations, so that they are never out of date."""
+"""Generates the references of settings, checks and disk refusals from the roles' own
+definitions.
+"""
 
 from __future__ import annotations
 
@@ -47,7 +49,7 @@ different files or with `--data`.
 | Former name | Current name |
 |---|---|
 """
-#: What the settings with each prefix are about.
+#: The introduction to each prefix's section of settings.
 _SUBJECTS = {
     "common": "The cluster and each host, whichever service it runs.",
     "custody": "Key management for the encrypted volumes.",
@@ -77,11 +79,11 @@ _KINDS = {str: "string", int: "integer", bool: "boolean", float: "number"}
 
 @dataclass(frozen=True)
 class Row:
-    """A setting or a nested key. Its texts are Markdown.
+    """A setting or nested key in the settings reference. Its texts are Markdown.
 
-    :param key: with the path to it, as ``kafka_listeners.NAME.port``.
-    :param former: its former keys, each with the same path.
-    :param values: those that were renamed.
+    :param key: the full path, such as ``kafka_listeners.NAME.port``.
+    :param former: its former keys, also as full paths.
+    :param values: its values that were renamed.
     """
 
     key: str
@@ -93,6 +95,7 @@ class Row:
     nested: Sequence[Row] = ()
 
     def with_nested(self) -> list[Row]:
+        """Return this row and, recursively, the rows of its nested keys."""
         return [self, *(item for row in self.nested for item in row.with_nested())]
 
     def is_called(self, name: str) -> bool:
@@ -100,7 +103,7 @@ class Row:
 
     @property
     def renamed(self) -> list[tuple[str, str]]:
-        """Each former name of it or of a value, with the current one."""
+        """Pairs of former and current name, for this setting and for its values."""
         values = ((f"{self.key}: {it.former}", f"{self.key}: {it.to}") for it in self.values)
         return [*((name, self.key) for name in self.former), *values]
 
@@ -111,7 +114,7 @@ class Row:
         return " ".join([self.key, *former, *choices, self.default, self.meaning])
 
     def text(self, width: int) -> str:
-        """Return it as a terminal shows it."""
+        """Return the setting's key, type, default and description as text wrapped at `width`."""
         default = self.default if self.default == "required" else f"default: {self.default}"
         facts = [self.kind, default, *(f"formerly {name}" for name, _ in self.renamed)]
         lines = (
@@ -125,7 +128,9 @@ class Row:
 
 
 def _bare(annotation: Any) -> Any:
-    """Return a type without its validators and without None."""
+    """Return the type inside an annotation, without ``Annotated`` validators and without ``|
+    None``.
+    """
     if get_origin(annotation) in (Annotated, Union, UnionType):
         return _bare(next(item for item in get_args(annotation) if item is not NoneType))
     return annotation
@@ -166,7 +171,10 @@ def _default(field: FieldInfo, renamed: Sequence[RenamedValue]) -> str:
 
 
 def _row(keys: Sequence[str], field: FieldInfo) -> Row:
-    """:param keys: the current one, then the former ones."""
+    """Return the reference row for a pydantic field, with its nested keys.
+
+    :param keys: the field's current key, followed by its former keys.
+    """
     renamed = [item for item in field.metadata if isinstance(item, RenamedValue)]
     inner, path = _bare(field.annotation), keys[0]
     if get_origin(inner) is dict:
@@ -195,12 +203,16 @@ def rows() -> list[Row]:
 
 
 def escaped(text: str) -> str:
-    """Return a help text as Markdown: only its backticks have a meaning."""
+    """Escape a help text for Markdown, so that only its backticks act as markup."""
     return re.sub(r"(`[^`]*`)|[*<]", lambda found: found[1] or f"\\{found[0]}", text)
 
 
 def cell(text: str) -> str:
-    """Return a help text for a table. In code, renderers disagree on an escaped bar."""
+    """Escape a help text for a Markdown table cell.
+
+    Code that contains ``|`` loses its backticks, because renderers disagree on an escaped bar in
+    code.
+    """
     text = re.sub(r"`([^`]*)`", lambda code: code[1] if "|" in code[1] else code[0], text)
     return escaped(text).replace("|", "\\|")
 
@@ -254,7 +266,7 @@ _OTHERS_HEAD = """
 | Problem | Fix |
 |---|---|
 """
-# What messages are filled in with, in the words of the manual.
+# The placeholders that the manual shows for the fields of refusal messages.
 _FILLED_IN = {
     "device": "DEVICE",
     "detail": "…",
@@ -269,7 +281,7 @@ _FILLED_IN = {
 
 
 def refusals() -> list[tuple[Reason, str, str]]:
-    """Why a volume is refused, with the problem and the remedy as an operator reads them."""
+    """Return each reason for refusing a volume, with the text of its problem and of its fix."""
     return [
         (
             reason,

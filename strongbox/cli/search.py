@@ -1,4 +1,4 @@
-"""Searching for words without regard to case, in the manual and in the references."""
+"""Case-insensitive word search for the manual and the references."""
 
 from __future__ import annotations
 
@@ -12,14 +12,20 @@ _ABBREVIATION = 3  # letters at most
 
 
 def pattern(word: str) -> re.Pattern[str]:
-    """Return what finds a word. An abbreviation must stand alone, or "CA" would find "can"."""
+    """Return a case-insensitive regular expression that finds `word`.
+
+    An abbreviation matches only as a whole word, or "CA" would find "can".
+    """
     if word.isalpha() and len(word) <= _ABBREVIATION:
         return re.compile(rf"(?<![a-z]){word}s?(?![a-z])", re.IGNORECASE)
     return re.compile(re.escape(word), re.IGNORECASE)
 
 
 def matching(items: Sequence[T], words: Sequence[str], text: Callable[[T], str]) -> list[T]:
-    """Return the items whose text has all *words*; as parts of words, if none has them whole."""
+    """Return the items whose `text` contains all `words`.
+
+    If nothing matches, abbreviations may match inside longer words too.
+    """
     patterns = [*map(pattern, words)]
     return [item for item in items if all(it.search(text(item)) for it in patterns)] or [
         item for item in items if all(word.lower() in text(item).lower() for word in words)

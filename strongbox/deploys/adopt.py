@@ -36,44 +36,53 @@ from strongbox.site.adoption import (
 
 def adopt() -> None:
     cluster = begin()
-    if cluster.left:  # a run that was killed is finished
+    if cluster.left:  # finish a run that was killed
         site(cluster)  # type: ignore[operator]
         return
     joined(cluster)
     if not all(map(in_run, cluster.nodes)):
         raise refuse("a takeover works on all hosts, so --limit and --exclude cannot be used")
-    back, old = cluster.shared.adopt.back, cluster.shared.adopt.replace
-    if old is not None:
-        move(once("wanted partitions", lambda: without(cluster, old)), questions(cluster))
+    is_rollback, broker_to_replace = cluster.shared.adopt.back, cluster.shared.adopt.replace
+    if broker_to_replace is not None:
+        move(
+            once("wanted partitions", lambda: without(cluster, broker_to_replace)),
+            questions(cluster),
+        )
         return
     may_close = cluster.shared.adopt.finalise == cluster.name
-    phase = next_phase(lambda: goal(standing(cluster, back), back, may_close))
-    if phase >= Phase.SHARED or (back and phase is Phase.MOVED):
+    phase = next_phase(lambda: goal(standing(cluster, is_rollback), is_rollback, may_close))
+    if phase >= Phase.SHARED or (is_rollback and phase is Phase.MOVED):
         _take_over(cluster, phase)
         return
     partitions = once("wanted partitions", lambda: wanted(cluster, phase))
-    if phase is Phase.JOINED and not back:
+    if phase is Phase.JOINED and not is_rollback:
         site(cluster)  # type: ignore[operator]
-    if not back and phase < Phase.MOVED:
+    if not is_rollback and phase < Phase.MOVED:
         reach(partitions, questions(cluster))
-    if back or phase > Phase.JOINED:
+    if is_rollback or phase > Phase.JOINED:
         move(partitions, questions(cluster))
 
 
 def _take_over(cluster: Cluster, phase: Phase) -> None:
-    """From brokers that have all partitions to a cluster that is nobody else's."""
-    here, asks = declared(cluster, host.name).broker, host.name == next(iter(cluster.brokers))
+    """Move into or out of a takeover phase that comes after all partitions are on the new brokers.
+
+    These phases hand over the KRaft quorum and detach the cluster from the old servers.
+    """
+    broker, is_first_broker = (
+        declared(cluster, host.name).broker,
+        host.name == next(iter(cluster.brokers)),
+    )
     controllers, shared = joined(cluster).controllers, joined(cluster).phase is Phase.SHARED
-    quorum = here.quorum if here and asks and controllers else None
-    votes = quorum, our_controllers(cluster), old_controllers(cluster)
+    quorum = broker.quorum if broker and is_first_broker and controllers else None
+    vote_arguments = quorum, our_controllers(cluster), old_controllers(cluster)
     if phase is Phase.KEPT:
-        controller.take_votes(*votes)
+        controller.take_votes(*vote_arguments)
         return
     if phase is Phase.SHARED:
         ours, taken = our_controllers(cluster), joined(cluster).taken
         controller.let_vote(quorum, ours, taken, first=not shared)
     elif phase is Phase.MOVED and shared:
-        controller.take_votes(*votes, of_ours=True)
+        controller.take_votes(*vote_arguments, of_ours=True)
     elif phase is Phase.ALONE and controllers:
         forget(once("brokers that left", lambda: gone(cluster)), questions(cluster))
     site(once("cluster after", lambda: in_phase(cluster, phase)))  # type: ignore[operator]

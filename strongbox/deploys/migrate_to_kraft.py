@@ -29,7 +29,7 @@ def migrate_to_kraft() -> None:
     cluster = begin()
     if not all(map(in_run, cluster.nodes)):
         raise refuse("a migration works on all hosts, so --limit and --exclude cannot be used")
-    if cluster.left:  # a run that was killed is finished
+    if cluster.left:  # finish a run that was killed
         site(cluster)  # type: ignore[operator]
         return
     joins = cluster.kafka and cluster.kafka.joins
@@ -38,14 +38,14 @@ def migrate_to_kraft() -> None:
             "the old cluster's plaintext ports are still open: first finish the takeover with "
             "deploys/adopt.py"
         )
-    here = declared(cluster, host.name)
-    serves = partial(kafka.all_serve, here.brokers, here.stores_usable)
-    phase = migration.next_phase(partial(standing, cluster, serves), cluster.shared.migrate)
-    timeout_s = max(node.settings.start_timeout_s for node in here.brokers.values())
+    host_site = declared(cluster, host.name)
+    brokers_serve = partial(kafka.all_serve, host_site.brokers, host_site.stores_usable)
+    phase = migration.next_phase(partial(standing, cluster, brokers_serve), cluster.shared.migrate)
+    timeout_s = max(node.settings.start_timeout_s for node in host_site.brokers.values())
     if phase < cluster.phase and cluster.phase >= Phase.HYBRID:
-        restart = controller.restart_of_active(here.controllers)
-        ensemble = here.controller.ensemble if here.controller else None
+        restart = controller.restart_of_active(host_site.controllers)
+        ensemble = host_site.controller.ensemble if host_site.controller else None
         migration.copy_anew(restart, ensemble, timeout_s)
-    after = once("cluster after", lambda: replace(cluster, migration=phase))
-    site(after)  # type: ignore[operator]
-    migration.prove(bool(here.asks_zookeeper), partial(standing, after), timeout_s)
+    next_cluster = once("cluster after", lambda: replace(cluster, migration=phase))
+    site(next_cluster)  # type: ignore[operator]
+    migration.prove(bool(host_site.asks_zookeeper), partial(standing, next_cluster), timeout_s)

@@ -31,25 +31,25 @@ from strongbox.site import HostSite, in_turn, site, spared
 def patch_hosts() -> None:
     cluster = begin()
     unlock()  # type: ignore[operator]
-    here = site(cluster, host.name)
+    host_site = site(cluster, host.name)
     node = PatchedHost(
-        unit=here.service.unit,
-        java=here.java,
+        unit=host_site.service.unit,
+        java=host_site.java,
         reboot=cluster.shared.patch.reboot,
         gate=spared(cluster, host.name),
-        check=partial(kafka.refuse_what_never_can, here.brokers, host.name),
-        opens=partial(opened_again, here.keys),
+        check=partial(kafka.refuse_what_never_can, host_site.brokers, host.name),
+        opens=partial(opened_again, host_site.keys),
     )
     patch(node)
     order = in_turn(cluster)
-    brokers = [name for name in order if name in here.brokers]
-    rounds = KAFKA.rounds(here.brokers, brokers, "patch")
-    groups = groupby(order, key=lambda name: rounds if name in here.brokers else None)
+    brokers = [name for name in order if name in host_site.brokers]
+    rounds = KAFKA.rounds(host_site.brokers, brokers, "patch")
+    groups = groupby(order, key=lambda name: rounds if name in host_site.brokers else None)
     for batches, names in host.loop(groups):  # type: ignore[no-untyped-call]
         if batches:
-            _in_batches(batches, here, node)
+            _in_batches(batches, host_site, node)
         else:
-            _one_at_a_time([*names], here, node)
+            _one_at_a_time([*names], host_site, node)
 
 
 def _one_at_a_time(names: list[str], here: HostSite, node: PatchedHost) -> None:

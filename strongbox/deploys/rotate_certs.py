@@ -27,13 +27,14 @@ from strongbox.site import HostSite, fleet, site
 
 def rotate_certs() -> None:
     cluster = begin()
-    here, hosts = site(cluster, host.name), fleet(cluster)
+    host_site, hosts = site(cluster, host.name), fleet(cluster)
     if not all(map(in_run, hosts.hosts)):
         raise refuse("a rotation works on all hosts, so --limit and --exclude cannot be used")
-    _recover(here, hosts) if hosts.recovers else _rotate(here, hosts)
+    _recover(host_site, hosts) if hosts.recovers else _rotate(host_site, hosts)
 
 
 def _recover(here: HostSite, hosts: Fleet) -> None:
+    """Write new stores and restart all services, for a cluster whose certificates have expired."""
     recovery.outlook(hosts, lambda: _serves(here))
     recovery.write_stores(hosts)
     zookeeper.restart_all(here.ensemble)
@@ -50,6 +51,9 @@ def _serves(here: HostSite) -> bool:
 
 
 def _rotate(here: HostSite, hosts: Fleet) -> None:
+    """Rotate in three steps: trust the new CAs, issue certificates host by host, then drop the old
+    CAs.
+    """
     plan = rotation.outlook(hosts)
     rotation.announce(hosts, plan)
     rotation.write_trust(hosts, plan, Step.TRUST)
@@ -71,7 +75,9 @@ def _rotate(here: HostSite, hosts: Fleet) -> None:
 
 
 def _all_use(here: HostSite, hosts: Fleet, plan: rotation.Outlook, step: Step) -> None:
-    """Every process uses what the step has written, before the next step builds on it."""
+    """Make every service load the stores that `step` wrote, then advance the rotation past that
+    step.
+    """
     zookeeper.take_over(here.ensemble, plan.changed_by(step), here.differs)
     controller.take_over(here.controllers, plan.changed_by(step))
     kafka.take_over(here.brokers, plan.changed_by(step))

@@ -36,71 +36,78 @@ from strongbox.site.upgrade import warn_of_locked_out
 
 
 def site(cluster: Cluster | None = None) -> None:
-    """
-    :param cluster: in another phase of its migration than its hosts are in.
+    """Install the cluster, or bring its hosts to the declared state.
+
+    :param cluster: the cluster in the migration or takeover phase to move to. By default, the
+        declared cluster in the hosts' current phase.
     """
     cluster = cluster or begin()
-    here = declared(cluster, host.name)
-    expect(*here.questions)
+    host_site = declared(cluster, host.name)
+    expect(*host_site.questions)
     refuse_obstacles(cluster)
 
-    prepare_host(here.base)
-    try_new_host(here)
-    hardening.protect(here.hardening)
-    if here.key_service:
-        boot.install(here.key_service)
-    volumes.provision(here.volumes, here.all_volumes)
+    prepare_host(host_site.base)
+    try_new_host(host_site)
+    hardening.protect(host_site.hardening)
+    if host_site.key_service:
+        boot.install(host_site.key_service)
+    volumes.provision(host_site.volumes, host_site.all_volumes)
     barrier(name="wait for all hosts: volumes are unlocked", label="volumes are open")
-    keys.complete(here.keys, being_set_up(here.volumes))
-    make_folders(here.base)
-    hardening.keep_private(here.hardening)
-    if not here.key_service:
+    keys.complete(host_site.keys, being_set_up(host_site.volumes))
+    make_folders(host_site.base)
+    hardening.keep_private(host_site.hardening)
+    if not host_site.key_service:
         boot.remove()
-    install_software(here.archive)
-    redaction.install(here.redactor, here.java, here.archive.libs)
-    for part in host.loop(here.parts):  # type: ignore[no-untyped-call]
+    install_software(host_site.archive)
+    redaction.install(host_site.redactor, host_site.java, host_site.archive.libs)
+    for part in host.loop(host_site.parts):  # type: ignore[no-untyped-call]
         part.install()
-    hardening.record_software(here.hardening)
+    hardening.record_software(host_site.hardening)
     barrier(name="wait for all hosts: hosts are prepared", label="hosts are prepared")
 
-    distribute_stores(here.certificates)
-    for part in host.loop(here.parts):  # type: ignore[no-untyped-call]
+    distribute_stores(host_site.certificates)
+    for part in host.loop(host_site.parts):  # type: ignore[no-untyped-call]
         part.start()
     barrier(name="wait for all hosts: certificates are in place", label="certificates are in place")
 
-    if here.zookeeper:
-        zookeeper.configure(here.zookeeper)
-    if here.controller:
-        controller.configure(here.controller)
-    if here.ensemble:
+    if host_site.zookeeper:
+        zookeeper.configure(host_site.zookeeper)
+    if host_site.controller:
+        controller.configure(host_site.controller)
+    if host_site.ensemble:
         barrier(name="wait for all hosts: ZooKeeper is configured", label="ZooKeeper is configured")
         zookeeper.roll(
-            here.ensemble, lambda: kafka.have_data(here.brokers), here.stores_due, here.differs
+            host_site.ensemble,
+            lambda: kafka.have_data(host_site.brokers),
+            host_site.stores_due,
+            host_site.differs,
         )
-    if here.controllers:
+    if host_site.controllers:
         barrier(
             name="wait for all hosts: controllers are configured",
             label="controllers are configured",
         )
-        controller.roll(here.controllers, lambda: kafka.have_data(here.brokers), here.stores_due)
-    if here.idle:
-        controller.dismiss(here.idle, lambda: kafka.are_configured(here.brokers))
-        migration.leave(here.asks_zookeeper)
+        controller.roll(
+            host_site.controllers, lambda: kafka.have_data(host_site.brokers), host_site.stores_due
+        )
+    if host_site.idle:
+        controller.dismiss(host_site.idle, lambda: kafka.are_configured(host_site.brokers))
+        migration.leave(host_site.asks_zookeeper)
 
-    if here.broker:
-        kafka.configure(here.broker)
-    if here.worker:
-        connect.configure(here.worker)
+    if host_site.broker:
+        kafka.configure(host_site.broker)
+    if host_site.worker:
+        connect.configure(host_site.worker)
     barrier(name="wait for all hosts: Kafka is configured", label="Kafka is configured")
     warn_of_locked_out(cluster)
-    kafka.roll(here.brokers, here.stores_due, here.stores_usable)
-    controller.settle_min_isr(here.controllers)
-    kafka.set_passwords(here.brokers)
-    if here.workers:
+    kafka.roll(host_site.brokers, host_site.stores_due, host_site.stores_usable)
+    controller.settle_min_isr(host_site.controllers)
+    kafka.set_passwords(host_site.brokers)
+    if host_site.workers:
         allow("Connect's workers", of_workers(cluster), questions(cluster))
         barrier(name="wait for all hosts: workers have their ACLs", label="workers have their ACLs")
-        connect.roll(here.workers, here.stores_due)
+        connect.roll(host_site.workers, host_site.stores_due)
 
     if cluster.brokers:
         restore_revocations(once("revocations", lambda: revocations(cluster)), questions(cluster))
-    remove_old_stores(here.certificates)
+    remove_old_stores(host_site.certificates)

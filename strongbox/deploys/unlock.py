@@ -23,16 +23,16 @@ from strongbox.site import site as declared
 
 
 def unlock() -> None:
-    here = declared(begin(), host.name)
+    host_site = declared(begin(), host.name)
 
-    volumes.unlock(here.volumes)
+    volumes.unlock(host_site.volumes)
     barrier(name="wait for all hosts: volumes are unlocked", label="volumes are open")
-    for of, hosts in ((zookeeper, here.ensemble), (controller, here.controllers)):
+    for role, hosts in ((zookeeper, host_site.ensemble), (controller, host_site.controllers)):
         if hosts:
-            of.start_down(hosts, lambda: _brokers_have_data(here), here.was_closed)
-    kafka.start_down(here.brokers, lambda _: False, lambda _: True, here.was_closed)
-    if here.workers:
-        connect.start_down(here.workers, here.was_closed)
+            role.start_down(hosts, lambda: _brokers_have_data(host_site), host_site.was_closed)
+    kafka.start_down(host_site.brokers, lambda _: False, lambda _: True, host_site.was_closed)
+    if host_site.workers:
+        connect.start_down(host_site.workers, host_site.was_closed)
 
 
 def _brokers_have_data(here: HostSite) -> bool:

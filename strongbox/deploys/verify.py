@@ -21,8 +21,8 @@ from strongbox.site.hosts import site
 
 def verify() -> None:
     unreachable = begin_looking()
-    present = cluster(unreachable.keys())
-    expect(*site(present, host.name).questions)
-    skipped = {*unreachable, *(name for name in present.nodes if not in_run(name))}
-    declared = once("declared evidence", lambda: evidence(present, skipped))
-    deploy.verify(present.name, declared, unreachable, present.evidence_dir)
+    current_cluster = cluster(unreachable.keys())
+    expect(*site(current_cluster, host.name).questions)
+    skipped = {*unreachable, *(name for name in current_cluster.nodes if not in_run(name))}
+    declared = once("declared evidence", lambda: evidence(current_cluster, skipped))
+    deploy.verify(current_cluster.name, declared, unreachable, current_cluster.evidence_dir)

@@ -1,0 +1,1 @@
+"""The runtime around pyinfra: hooks, output, SSH connections and host queries outside a deploy."""

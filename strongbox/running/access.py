@@ -1,4 +1,7 @@
-"""Who gets in, and what each may do: from the records of this machine, and from one broker."""
+"""Collects each principal's credentials, ACLs, quotas and usage for ``strongbox access``.
+
+The data comes from the local list of issued certificates and from the cluster's servers.
+"""
 
 from __future__ import annotations
 
@@ -7,7 +10,8 @@ from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
 from typing import Any
 
-# Patches the standard library for gevent, so it comes before what opens connections.
+# Import first: it monkey-patches the standard library for gevent, which must precede any module
+# that opens connections.
 import pyinfra_cli  # noqa: F401
 
 from strongbox.roles.access import revocations, words
@@ -32,7 +36,10 @@ _EACH = "what each of them may do"
 
 @dataclass(frozen=True)
 class WayIn:
-    """``renewed`` and ``until`` are a certificate's: no broker tells how old a password is."""
+    """One way in which a principal can authenticate on a listener.
+
+    `renewed` and `until` are set for certificates only: brokers do not report a password's age.
+    """
 
     by: str
     listener: str
@@ -42,8 +49,10 @@ class WayIn:
 
 @dataclass
 class Holder:
-    """An application, user or operator, as ``--json`` prints it; ``problem`` is empty when all
-    fits."""
+    """The authentication methods, ACLs and quotas of one principal, as ``--json`` prints them.
+
+    `problem` is empty unless the principal is revoked, or has only credentials or only ACLs.
+    """
 
     name: str
     ways_in: list[WayIn] = field(default_factory=list)
@@ -53,62 +62,65 @@ class Holder:
 
 
 def look(inventory: str, now: datetime.datetime) -> tuple[str, list[Holder]]:
-    """The cluster's name, and everybody by name."""
+    """Return the cluster's name, and all principals with their access, sorted by name."""
     with opened(inventory) as hosts:
         cluster = hosts.cluster
-        _, found = from_any(hosts, "no broker listed its ACLs")
+        _, broker_state = from_any(hosts, "no broker listed its ACLs")
     kafka = cluster.kafka
     assert kafka is not None
-    holders: dict[str, Holder] = {}
+    principals: dict[str, Holder] = {}
 
-    def of(name: str) -> Holder:
-        return holders.setdefault(name, Holder(name))
+    def get_principal(name: str) -> Holder:
+        return principals.setdefault(name, Holder(name))
 
-    for name, way in _ways(kafka, identities.load(cluster.authority_folder), found["logins"], now):
-        of(name).ways_in.append(way)
+    for name, method in _ways(
+        kafka, identities.load(cluster.authority_folder), broker_state["logins"], now
+    ):
+        get_principal(name).ways_in.append(method)
     for name in cluster.names_on_workers:
-        of(name).ways_in.append(WayIn("certificate on each worker", "CLIENT"))
-    acls = {Acl(*item) for item in found["rights"]}
-    for name, rights in words.spoken(acls).items():
-        of(name).rights.extend(rights)
-    for entity, values in found["quotas"]:
+        get_principal(name).ways_in.append(WayIn("certificate on each worker", "CLIENT"))
+    acls = {Acl(*item) for item in broker_state["rights"]}
+    for name, acl_lines in words.spoken(acls).items():
+        get_principal(name).rights.extend(acl_lines)
+    for entity, values in broker_state["quotas"]:
         name, _, client = words.entity_name(entity).partition("/")
-        of(name or "*").quotas.extend(
+        get_principal(name or "*").quotas.extend(
             f"{f'{client}: ' if client else ''}{key}={value:.15g}" for key, value in values.items()
         )
-    for name, way in _people(kafka, [*holders]):
-        of(name).ways_in.append(way)
+    for name, method in _people(kafka, [*principals]):
+        get_principal(name).ways_in.append(method)
     denied = {acl.principal for acl in revoked(acls)}
     unenforced = revocations.load(cluster.authority_folder).unenforced(acls)
     for name in unenforced:
-        of(name)
-    if kafka.plain:  # no right counts yet
+        get_principal(name)
+    if kafka.plain:  # ACLs are not enforced while the old plaintext ports are open
         denied.clear()
-        for holder in holders.values():
-            holder.rights[:] = [_STILL] if holder.ways_in else holder.rights
+        for principal in principals.values():
+            principal.rights[:] = [_STILL] if principal.ways_in else principal.rights
     for domain in kafka.domains:
-        of(f"*@{domain}").rights[:] = [_EACH]
+        get_principal(f"*@{domain}").rights[:] = [_EACH]
     for name in kafka.super_user_names:
-        of(name).rights[:] = [_EVERYTHING]
-    for holder in holders.values():
-        if f"User:{holder.name}" in denied:
-            holder.problem = "revoked"
-        elif holder.name in unenforced:
-            holder.problem = "revoked, but DENY ACLs are missing"
-        elif holder.ways_in and not holder.rights:
-            holder.problem = "may do nothing"
-        elif holder.rights and not holder.ways_in:
-            holder.problem = "no way in on record"
-    return cluster.name, [holders[name] for name in sorted(holders)]
+        get_principal(name).rights[:] = [_EVERYTHING]
+    for principal in principals.values():
+        if f"User:{principal.name}" in denied:
+            principal.problem = "revoked"
+        elif principal.name in unenforced:
+            principal.problem = "revoked, but DENY ACLs are missing"
+        elif principal.ways_in and not principal.rights:
+            principal.problem = "may do nothing"
+        elif principal.rights and not principal.ways_in:
+            principal.problem = "no way in on record"
+    return cluster.name, [principals[name] for name in sorted(principals)]
 
 
 @dataclass(frozen=True)
 class Used:
-    """
-    :param since: when all servers had begun to note it, in seconds since 1970.
-    :param unknown: a line for each that could not tell.
-    :param setting: the key by which the folder declares ACLs.
-    :param locked_out: a line for each application that an upgrade to Kafka 4 would lock out.
+    """The requests that each application has made, as the servers recorded them.
+
+    :param since: the time from which all servers have recorded usage, in epoch seconds.
+    :param unknown: a message for each server that reported no usage.
+    :param setting: the name of the ACL setting as this cluster's folder spells it.
+    :param locked_out: a message for each application that an upgrade to Kafka 4 would lock out.
     """
 
     applications: dict[str, list[Use]]
@@ -119,54 +131,62 @@ class Used:
 
 
 def used(inventory: str, plaintext: bool) -> Used:
-    """
-    :param plaintext: only by those whose connections are not encrypted.
-    :raises OperatorError: when no server could tell.
+    """Fetch the recorded usage from all servers, and group it by application.
+
+    :param plaintext: include only applications whose connections are not encrypted.
+    :raises OperatorError: if no server reported any usage.
     """
     with opened(inventory) as hosts:
         files = noting(hosts.cluster)
-        notes = hosts.ask_all(
+        responses = hosts.ask_all(
             files,
             lambda host: host.get_fact(UsesNoted, file=files[host.name], _ignore_errors=True),
         )
-        others, settings = super_users(hosts.cluster), hosts.cluster.kafka
+        super_user_names, settings = super_users(hosts.cluster), hosts.cluster.kafka
         key = hosts.cluster.as_written("access_acls")
-        old = [] if plaintext else _locked_out(hosts, notes)
-    told = [item for item in notes.values() if isinstance(item, Noted)]
+        lockout_warnings = [] if plaintext else _locked_out(hosts, responses)
+    usage_records = [item for item in responses.values() if isinstance(item, Noted)]
     unknown = [
         f"{name} reported no usage: {item or 'it does not record usage: run deploys/site.py'}"
-        for name, item in notes.items()
+        for name, item in responses.items()
         if not isinstance(item, Noted)
     ]
-    if not told:
+    if not usage_records:
         raise OperatorError("\n".join(unknown))
     applications: dict[str, list[Use]] = {}
-    since, uses = together(told)
-    for item in of_applications(uses, others):
-        nameless = item.who == ANONYMOUS
-        if plaintext and nameless:
+    since, uses = together(usage_records)
+    for item in of_applications(uses, super_user_names):
+        is_anonymous = item.who == ANONYMOUS
+        if plaintext and is_anonymous:
             applications.setdefault(item.application, []).append(item)
-        # Rights can be given to all together that have no name, where nobody needs one.
-        elif not plaintext and (not nameless or (settings and settings.client_auth == "none")):
+        # Where clients need not authenticate, all anonymous ones share one set of ACLs.
+        elif not plaintext and (not is_anonymous or (settings and settings.client_auth == "none")):
             applications.setdefault(item.who, []).append(item)
     in_order = {name: applications[name] for name in sorted(applications)}
-    return Used(in_order, since, unknown, key, old)
+    return Used(in_order, since, unknown, key, lockout_warnings)
 
 
 def _locked_out(hosts: Hosts, notes: Mapping[str, object]) -> list[str]:
-    """Return nothing once all brokers run Kafka 4."""
+    """Return a warning for each application that Kafka 4 would lock out; none if all brokers run
+    Kafka 4.
+    """
     brokers = site(hosts.cluster, next(iter(hosts.cluster.brokers))).brokers
     noted = {name: item for name in brokers if isinstance(item := notes[name], Noted)}
-    if not (found := locked_out(hosts.cluster, (use for it in noted.values() for use in it.uses))):
+    if not (
+        warnings := locked_out(hosts.cluster, (use for it in noted.values() for use in it.uses))
+    ):
         return []
-    old = hosts.ask_all(noted, lambda host: runs_kafka_3_question(brokers[host.name]).of(host))
-    return [] if all(item is False for item in old.values()) else found
+    runs_kafka_3 = hosts.ask_all(
+        noted, lambda host: runs_kafka_3_question(brokers[host.name]).of(host)
+    )
+    return [] if all(item is False for item in runs_kafka_3.values()) else warnings
 
 
 def from_any(hosts: Hosts, without: str) -> tuple[str, dict[str, Any]]:
-    """Rights, quotas and passwords, and the host that tells them.
+    """Return the name of the first broker that responds, and the ACLs, quotas and SCRAM users it
+    reports.
 
-    :param without: what it means that none can, for the error.
+    :param without: the first line of the error that is raised if no broker responds.
     """
     by_name = questions(hosts.cluster)
     try:
@@ -181,29 +201,37 @@ def _ways(
     logins: Sequence[tuple[str, str]],
     now: datetime.datetime,
 ) -> Iterator[tuple[str, WayIn]]:
+    """Yield a principal and an authentication method for each known credential, except people's
+    OIDC logins.
+    """
     yield BROKER_PRINCIPAL, WayIn("certificate of each broker", "INTERNAL")
     for listener in (*kafka.plain, *(["CLIENT"] if kafka.client_auth == "none" else [])):
         yield ANONYMOUS, WayIn("nothing", listener)
-    for item in issued:
-        if item.has_certificate and not item.ended(now) and not item.is_prometheus:
-            place = "INTERNAL" if item.operator else item.listener or "CLIENT"
-            if place == "CLIENT" and kafka.client_auth == "none":
+    for identity in issued:
+        if identity.has_certificate and not identity.ended(now) and not identity.is_prometheus:
+            listener_name = "INTERNAL" if identity.operator else identity.listener or "CLIENT"
+            if listener_name == "CLIENT" and kafka.client_auth == "none":
                 continue
-            dates = item.certificate.not_valid_before_utc, item.certificate.not_valid_after_utc
-            yield item.principal, WayIn("certificate", place, *dates)
+            dates = (
+                identity.certificate.not_valid_before_utc,
+                identity.certificate.not_valid_after_utc,
+            )
+            yield identity.principal, WayIn("certificate", listener_name, *dates)
     for listener, applications in kafka.outside.items():
         for name, application in applications.items():
             for subject in application.subject:
                 yield name, WayIn(f"certificate of {subject}", listener)
             for value in application.value:
                 yield name, WayIn(f"token of {value}", listener)
-    listeners = " ".join(item.name for item in kafka.with_passwords)
+    listeners = " ".join(identity.name for identity in kafka.with_passwords)
     for name, mechanism in logins if listeners else ():
         yield name, WayIn(mechanism, listeners)
 
 
 def _people(kafka: KafkaSettings, names: Sequence[str]) -> Iterator[tuple[str, WayIn]]:
-    """Those who are known because of their rights, and all others of their domains together."""
+    """Yield the OIDC login of each e-mail address in `names`, and of ``*@DOMAIN`` for all other
+    users.
+    """
     for listener, domains in kafka.people.items():
         for domain in domains:
             for name in (f"*@{domain}", *(name for name in names if name.endswith(f"@{domain}"))):

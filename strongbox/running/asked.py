@@ -1,7 +1,7 @@
-"""Which deploys a command line runs, however they are called there.
+"""Determines which deploys a pyinfra command line runs.
 
-A deploy can be named (``strongbox.deploys.site``), be a file that calls it, as in an operator's
-folder, or a copy of its code.
+A deploy can be given by module name (``strongbox.deploys.site``), as a file that calls it, as in a
+cluster's folder, or as a copy of its code.
 """
 
 from __future__ import annotations
@@ -11,7 +11,7 @@ from collections.abc import Iterator, Sequence
 from pathlib import Path
 
 PACKAGE = "strongbox.deploys"
-#: What copies of a deploy's code use, all of it, and no other deploy does.
+#: A copy of a deploy's code uses all of these names, and no other deploy does.
 _TELLS = {
     "prove": {"crashing", "prove"},
     "rotate_certs": {"fleet", "outlook"},
@@ -21,7 +21,11 @@ _TELLS = {
 
 
 def deploys(operations: Sequence[str]) -> list[str]:
-    """Names of functions in `strongbox.deploys`; "" stands for what no rule is about."""
+    """Return the names of the deploys in `strongbox.deploys` that pyinfra's `operations` arguments
+    run.
+
+    An empty string stands for an argument that is not recognised as one of them.
+    """
     if not is_deploy(operations):
         return [""]
     if name := named(operations):
@@ -30,33 +34,39 @@ def deploys(operations: Sequence[str]) -> list[str]:
 
 
 def is_deploy(operations: Sequence[str]) -> bool:
-    """Whether it is more than a single command or question."""
+    """Return whether pyinfra's `operations` arguments are deploys, not a single command or fact."""
     files = bool(operations) and all(item.endswith(".py") for item in operations)
     return files or bool(named(operations))
 
 
 def named(operations: Sequence[str]) -> str:
-    """The one deploy that is called by its name. pyinfra takes a colon before that too."""
+    """Return the name of the deploy that `operations` gives by module name, or an empty string.
+
+    pyinfra also accepts a colon before the function's name.
+    """
     name = operations[0].replace(":", ".") if operations else ""
     return name.removeprefix(f"{PACKAGE}.").partition(".")[0] if name.startswith(PACKAGE) else ""
 
 
 def _of_file(path: str) -> list[str]:
+    """Return the names of the strongbox deploys that a Python file calls or is a copy of."""
     try:
         tree = ast.parse(Path(path).read_bytes())
     except (OSError, SyntaxError, ValueError):
-        return []  # pyinfra tells what is wrong with it
+        return []  # pyinfra reports the error
     imported = set(_imported(tree))
     if not any(name.partition(".")[0] in ("strongbox", "roles") for name in imported):
         return []
-    words = {name.rpartition(".")[2] for name in imported}
-    words |= {node.attr for node in ast.walk(tree) if isinstance(node, ast.Attribute)}
-    if PACKAGE in imported:  # as a whole
-        called = words & {item.stem for item in (Path(__file__).parents[1] / "deploys").iterdir()}
+    identifiers = {name.rpartition(".")[2] for name in imported}
+    identifiers |= {node.attr for node in ast.walk(tree) if isinstance(node, ast.Attribute)}
+    if PACKAGE in imported:  # the package itself is imported
+        called = identifiers & {
+            item.stem for item in (Path(__file__).parents[1] / "deploys").iterdir()
+        }
     else:
         named = (name.removeprefix(f"{PACKAGE}.") for name in imported if name.startswith(PACKAGE))
         called = {name.partition(".")[0] for name in named}
-    return sorted(called | {name for name, tells in _TELLS.items() if tells <= words})
+    return sorted(called | {name for name, required in _TELLS.items() if required <= identifiers})
 
 
 def _imported(tree: ast.AST) -> Iterator[str]:

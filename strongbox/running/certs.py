@@ -1,11 +1,14 @@
-"""Reads every certificate of a cluster: two commands on each host, which change nothing."""
+"""Collects all certificates of a cluster for ``strongbox certs``, with two read-only commands a
+host.
+"""
 
 from __future__ import annotations
 
 import datetime
 from typing import Any
 
-# Patches the standard library for gevent, so it comes before what opens connections.
+# Import first: it monkey-patches the standard library for gevent, which must precede any module
+# that opens connections.
 import pyinfra_cli  # noqa: F401
 
 from strongbox.roles.tls import authority, external, identities, overview
@@ -23,26 +26,29 @@ from strongbox.roles.tls.reading import spread, strangers
 from strongbox.running.hosts import Unanswered, opened
 from strongbox.site import fleet
 
-#: Of a host's disk and of its ports; None is what could not be read.
+#: A host's stores, and the certificates that its ports present. None if they could not be read.
 _Seen = tuple[HostStores | None, dict[int, Served] | None]
 
 
 def look(inventory: str, now: datetime.datetime) -> Overview:
+    """Return an overview of the CAs, the issued client certificates, and all hosts' stores and
+    ports.
+    """
     with opened(inventory) as hosts:
-        everyone = fleet(hosts.cluster)
-        wanted = {**everyone.hosts, **everyone.absent}
+        all_hosts = fleet(hosts.cluster)
+        desired = {**all_hosts.hosts, **all_hosts.absent}
         settings = hosts.cluster.shared.tls
         authorities = authority.load(settings.authority_dir, hosts.cluster.name)
         issued = identities.load(authorities.folder)
-        stores = [store for item in wanted.values() for store in item.stores.values()]
+        stores = [store for item in desired.values() for store in item.stores.values()]
         files = sorted({store.issuers for store in stores if store.issuers})
-        outside = {file: external.issuers(file) for file in files}
-        answers = hosts.ask_all(hosts.cluster.nodes, lambda host: _read(host, wanted[host.name]))
+        external_issuers = {file: external.issuers(file) for file in files}
+        answers = hosts.ask_all(hosts.cluster.nodes, lambda host: _read(host, desired[host.name]))
     entries = [
         *overview.of_authorities(authorities, settings, now),
         *(
             entry
-            for file, issuers in outside.items()
+            for file, issuers in external_issuers.items()
             for entry in overview.of_issuers(file, issuers, settings, now)
         ),
         *overview.of_identities(issued, authorities, settings.renew_fraction, now),
@@ -52,16 +58,16 @@ def look(inventory: str, now: datetime.datetime) -> Overview:
         if isinstance(answer, Unanswered):
             unknown[name] = str(answer).removeprefix(f"{name}: ")
             continue
-        found, missing = _of_host(name, wanted[name], answer, authorities, now)
-        entries += found
-        if missing:
-            unknown[name] = missing
+        host_entries, problem = _of_host(name, desired[name], answer, authorities, now)
+        entries += host_entries
+        if problem:
+            unknown[name] = problem
     return Overview(hosts.cluster.name, now, tuple(entries), unknown)
 
 
 def _read(host: Any, certificates: HostCertificates) -> _Seen:
-    there = stores_question(certificates).of(host, _ignore_errors=True)
-    disk = read_stores(there) if there else None
+    raw_stores = stores_question(certificates).of(host, _ignore_errors=True)
+    disk = read_stores(raw_stores) if raw_stores else None
     return disk, served_question(certificates).of(host, _ignore_errors=True)
 
 
@@ -72,15 +78,15 @@ def _of_host(
     authorities: Authorities,
     now: datetime.datetime,
 ) -> tuple[list[Entry], str]:
-    """What was found, and what could not be told."""
+    """Return a host's overview entries, and a message about anything that could not be read."""
     disk, ports = answer
     if disk is None or ports is None:
         return [], "its certificates could not be read, see above"
-    seen = disk.stores
+    observed = disk.stores
     fraction = spread(certificates.settings.renew_fraction, certificates.hostname)
-    foreign = strangers(certificates, seen, authorities, now)
-    silent = overview.silent(certificates.listeners, ports)
+    foreign = strangers(certificates, observed, authorities, now)
+    silent_ports = overview.silent(certificates.listeners, ports)
     return [
-        *overview.of_stores(name, seen, fraction, now, foreign, authorities.retired()),
-        *overview.of_ports(name, seen, certificates.listeners, ports),
-    ], f"no answer on port {', '.join(map(str, silent))}" if silent else ""
+        *overview.of_stores(name, observed, fraction, now, foreign, authorities.retired()),
+        *overview.of_ports(name, observed, certificates.listeners, ports),
+    ], f"no answer on port {', '.join(map(str, silent_ports))}" if silent_ports else ""

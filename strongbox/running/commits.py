@@ -1,4 +1,4 @@
-"""Who declared a setting, and when: as the cluster's folder has it in git."""
+"""Finds out who changed a setting and when, from the Git history of the cluster's folder."""
 
 from __future__ import annotations
 
@@ -16,52 +16,55 @@ _LIMIT_S = 60
 
 
 class NoCommits(Exception):
-    """Why git tells nothing; one line."""
+    """The Git history is not available. The message gives the reason in one line."""
 
 
 def of_settings(inventory: Path, settings: Iterable[str]) -> dict[str, list[Commit]]:
-    """Commits that changed lines with these settings, the latest first: of the inventory, and of
-    group_data beside it and here.
+    """Return the commits that changed a line with each of `settings`, newest first.
 
-    :raises NoCommits: as without git, or in a folder that it does not keep.
+    Searches the inventory, and ``group_data`` both next to it and in the current directory.
+
+    :raises NoCommits: if git is missing, or the folder is not in a repository with commits.
     """
     inventory = inventory.resolve()
     folder = inventory.parent
     top = Path(_git(folder, "rev-parse", "--show-toplevel").strip())
     _git(folder, "rev-parse", "--verify", "--quiet", "HEAD")
     declared = [inventory, folder / "group_data", Path("group_data").resolve()]
-    places = [path for path in declared if path.is_relative_to(top)]
-    return {setting: _commits(folder, setting, places) for setting in settings}
+    paths = [path for path in declared if path.is_relative_to(top)]
+    return {setting: _commits(folder, setting, paths) for setting in settings}
 
 
 def _commits(folder: Path, setting: str, places: Sequence[Path]) -> list[Commit]:
     current = FORMER_KEYS.get(setting, setting)
     names = "|".join([current, *(old for old, new in FORMER_KEYS.items() if new == current)])
-    said = _git(
+    log = _git(
         folder, "log", f"-G{names}", "-p", "--unified=0", "--no-color", "--no-ext-diff",
         "--no-textconv", "--format=%x00%h%x01%an%x01%aI%x01%s%x01", "--", *map(str, places),
     )  # fmt: skip
-    found = []
-    for text in said.split("\0")[1:]:
+    commits = []
+    for text in log.split("\0")[1:]:
         id, author, time, subject, changes = text.split("\1", 4)
         signs = re.findall(rf"(?m)^([+-])(?!\1\1 ).*\b(?:{names})\b", changes)
         if signs:
-            more = signs.count("+") - signs.count("-")
-            did = "declared" if more > 0 else "withdrew" if more < 0 else "changed"
+            net_added = signs.count("+") - signs.count("-")
+            action = "declared" if net_added > 0 else "withdrew" if net_added < 0 else "changed"
             at = datetime.datetime.fromisoformat(time)
-            found.append(Commit(id, visible(author), at, visible(subject), did))
-    return found
+            commits.append(Commit(id, visible(author), at, visible(subject), action))
+    return commits
 
 
 def _git(folder: Path, *words: str) -> str:
     try:
-        done = subprocess.run(
+        process = subprocess.run(
             ["git", "-C", str(folder), *words],
             capture_output=True, check=False, timeout=_LIMIT_S,
         )  # fmt: skip
     except (OSError, subprocess.TimeoutExpired) as error:
         raise NoCommits(f"git could not be run: {error}") from None
-    if done.returncode:
-        said = done.stderr.decode(errors="replace").strip().splitlines()
-        raise NoCommits(visible(said[-1]) if said else "the Git repository has no commits")
-    return done.stdout.decode(errors="replace")
+    if process.returncode:
+        error_lines = process.stderr.decode(errors="replace").strip().splitlines()
+        raise NoCommits(
+            visible(error_lines[-1]) if error_lines else "the Git repository has no commits"
+        )
+    return process.stdout.decode(errors="replace")

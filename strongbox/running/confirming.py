@@ -21,7 +21,8 @@ _NO_INPUT = (
 
 
 def declined() -> str:
-    """Ask, and return why the answer is no confirmation; empty if it is one.
+    """Ask the operator to confirm the changes. Return an empty string if confirmed, or else the
+    reason.
 
     :raises PyinfraError: if there is no input.
     """
@@ -37,15 +38,15 @@ def declined() -> str:
 
 
 def ask_at_first_change(step: Callable[[], str]) -> None:
-    """For a run whose plan shows no change.
+    """Arrange for a confirmation prompt before the first change, in a run whose plan showed none.
 
     :param step: returns the name of the step that is running.
     """
     refusal = ""
 
-    def ask() -> None:
+    def confirm() -> None:
         nonlocal refusal
-        if not refusal:  # other hosts come here too, and must not ask again
+        if not refusal:  # other hosts reach this point too, and must not prompt again
             say(f"{step()}: has changes that the plan did not show", "yellow")
             try:
                 refusal = declined()
@@ -54,13 +55,16 @@ def ask_at_first_change(step: Callable[[], str]) -> None:
         if refusal:
             raise PyinfraError(refusal)
 
-    require_confirmation(ask)
+    require_confirmation(confirm)
     for steps in state.ops.values():
-        for item in steps.values():
-            item.command_generator = partial(_confirmed, item.command_generator)
+        for operation in steps.values():
+            operation.command_generator = partial(_confirmed, operation.command_generator)
 
 
 def _confirmed(commands: Callable[[], Iterator[Any]]) -> Iterator[Any]:
+    """Yield an operation's commands, requiring confirmation before each except one that stops the
+    run.
+    """
     for command in commands():
         if getattr(command, "function", None) is not stop_run:
             before_change()

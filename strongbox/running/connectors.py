@@ -1,4 +1,4 @@
-"""Connectors as any worker that answers tells them, and what an operator does with them by hand."""
+"""Lists, pauses, resumes and restarts connectors through the first Connect worker that responds."""
 
 from __future__ import annotations
 
@@ -15,9 +15,11 @@ from strongbox.site.connectors import questions
 
 
 def ask(inventory: str, step: str, names: Sequence[str] = ()) -> dict[str, Any]:
-    """
-    :param step: ``look``, or ``pause``, ``resume`` or ``restart`` for those of these names.
-    :raises OperatorError: without workers, and when none answers, or refuses.
+    """Run a connector action on the first Connect worker that responds, and return its response.
+
+    :param step: ``look`` to list the connectors, or ``pause``, ``resume`` or ``restart`` for
+        `names`.
+    :raises OperatorError: if there are no workers, none responds, or the action is refused.
     """
     with opened(inventory) as hosts:
         workers = questions(hosts.cluster)
@@ -25,13 +27,13 @@ def ask(inventory: str, step: str, names: Sequence[str] = ()) -> dict[str, Any]:
             raise SettingsError(
                 "the inventory has no Kafka Connect workers: see `strongbox help connect`"
             )
-        sent = json.dumps({"names": names})
+        request = json.dumps({"names": names})
         try:
-            _, found = hosts.ask_first(
-                workers, lambda host: ask_program(host, command(workers[host.name], step), sent)
+            _, response = hosts.ask_first(
+                workers, lambda host: ask_program(host, command(workers[host.name], step), request)
             )
         except Unanswered as reason:
             raise OperatorError(str(reason)) from None
-        if "refused" in found:
-            raise OperatorError(found["refused"])
-        return found
+        if "refused" in response:
+            raise OperatorError(response["refused"])
+        return response

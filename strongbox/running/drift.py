@@ -1,4 +1,4 @@
-"""The dry run as a check for CI and cron: what is not as declared?"""
+"""Detects drift from the declaration by running a deploy as a dry run, for CI and cron."""
 
 from __future__ import annotations
 
@@ -20,24 +20,26 @@ from strongbox.running.process import end, take_passphrase
 from strongbox.running.terminal import progress
 
 _TICK_S = 1.0
-# pyinfra says so before it reads the file by which its output is replaced.
+# pyinfra prints this before it loads config.py, which replaces its output.
 _FIRST = "--> Loading config...\n"
 
 
 class DriftUnknown(Exception):
-    """The dry run did not come to an answer."""
+    """The dry run did not complete, so it is unknown whether the hosts have drifted."""
 
 
 @dataclass(frozen=True)
 class Drift:
+    """An operation that would change something, and the hosts that it would change."""
+
     operation: str
     hosts: tuple[str, ...]
 
 
 def parse_plan(text: str) -> list[Drift]:
-    """Operations that would change something, from pyinfra's ``--dry --json`` output.
+    """Return the operations that would change something, from pyinfra's ``--dry --json`` output.
 
-    :raises DriftUnknown: when it is not a complete plan, whatever pyinfra's exit code was: an
+    :raises DriftUnknown: if `text` is not a complete plan. The exit code does not show that, as an
         interrupted pyinfra can exit with 0.
     """
     try:
@@ -55,65 +57,68 @@ def parse_plan(text: str) -> list[Drift]:
 
 
 def detect(inventory: str, deploy: str, quiet: bool = False) -> list[Drift]:
-    """What would change. The dry run's own words go to standard error, unless *quiet*."""
-    found, said = compare(inventory, deploy)
+    """Return the operations that `deploy` would change.
+
+    The dry run's messages go to standard error, unless `quiet` is set.
+    """
+    drifts, messages = compare(inventory, deploy)
     if not quiet:
-        sys.stderr.write(said)
-    return found
+        sys.stderr.write(messages)
+    return drifts
 
 
 def compare(inventory: str, deploy: str) -> tuple[list[Drift], str]:
-    """Runs the deploy dry against the inventory, in the present folder.
+    """Run `deploy` as a dry run against the inventory, in the current directory.
 
-    :return: what would change, and what the dry run said about it.
-    :raises DriftUnknown: when a host could not be read or the declaration was refused; what the dry
-        run said is on standard error then.
+    :return: the operations that would change something, and the dry run's messages.
+    :raises DriftUnknown: if a host could not be read or the declaration was refused. Any messages
+        of the dry run are then written to standard error.
     """
     try:
-        # A dry run opens no key, so nothing that it starts needs the passphrase.
+        # A dry run decrypts no key, so none of its child processes needs the passphrase.
         take_passphrase(read_cluster(inventory))
     except SettingsError as error:
         raise DriftUnknown(f"the inventory was refused:\n{error}") from None
-    code, plan, said = _run([inventory, deploy, "--dry", "--json"])
-    sys.stderr.flush()  # wipes the progress, as what follows may go to standard output
-    said = said.removeprefix(_FIRST)
+    code, plan, messages = _run([inventory, deploy, "--dry", "--json"])
+    sys.stderr.flush()  # erases the progress line before anything goes to standard output
+    messages = messages.removeprefix(_FIRST)
     try:
         if code != 0:
             raise DriftUnknown(
                 f"the dry run failed with exit code {code}, see above for the cause; fix that, "
                 "then run again"
             )
-        return parse_plan(plan), said
+        return parse_plan(plan), messages
     except DriftUnknown:
-        sys.stderr.write(said)
+        sys.stderr.write(messages)
         raise
 
 
 def _run(words: Sequence[str]) -> tuple[int, str, str]:
-    """The exit code of pyinfra with these words, and what it prints to each output.
+    """Run pyinfra with the arguments `words`, and return its exit code, standard output and error.
 
-    It runs in a fork, as this process has imported by now what another would import again.
+    A fork is faster than a new process, which would have to import the same modules again.
     """
     began = time.monotonic()
-    with TemporaryFile("w+") as out, TemporaryFile("w+") as said:
+    with TemporaryFile("w+") as stdout_file, TemporaryFile("w+") as stderr_file:
         sys.stdout.flush()
         sys.stderr.flush()
-        ends, held = os.pipe()
+        read_end, write_end = os.pipe()
         if (pid := os.fork()) == 0:
-            os.dup2(out.fileno(), 1)
-            os.dup2(said.fileno(), 2)
+            os.dup2(stdout_file.fileno(), 1)
+            os.dup2(stderr_file.fileno(), 2)
             _become_pyinfra(words)
-        os.close(held)
+        os.close(write_end)
         while True:
             seconds = time.monotonic() - began
             progress(f"comparing hosts with their declaration, {duration(seconds)}")
-            if select.select([ends], [], [], _TICK_S)[0]:
+            if select.select([read_end], [], [], _TICK_S)[0]:
                 break
-        os.close(ends)
+        os.close(read_end)
         code = os.waitstatus_to_exitcode(os.waitpid(pid, 0)[1])
-        for file in (out, said):
+        for file in (stdout_file, stderr_file):
             file.seek(0)
-        return code, out.read(), said.read()
+        return code, stdout_file.read(), stderr_file.read()
 
 
 def _become_pyinfra(words: Sequence[str]) -> NoReturn:

@@ -10,24 +10,30 @@ _LEAST = 4
 
 
 def in_order(names: Collection[str]) -> list[str]:
-    """kafka2 before kafka10."""
+    """Return `names` sorted with their numbers compared by value, so that kafka2 precedes
+    kafka10.
+    """
     return sorted(names, key=lambda name: re.sub(r"\d+", lambda found: found[0].zfill(9), name))
 
 
 def folded(names: Collection[str]) -> list[str]:
-    """Return the names in order, with each series of consecutive numbers as one range."""
-    ordered, found, at = in_order(names), [], 0
+    """Return the sorted host names, with consecutively numbered ones as a range such as
+    ``kafka1..27``.
+    """
+    ordered, collapsed, at = in_order(names), [], 0
     while at < len(ordered):
         count, text = max(_ranges(ordered, at), default=(0, ""))
         if count < _LEAST:
             count, text = 1, ordered[at]
-        found.append(text)
+        collapsed.append(text)
         at += count
-    return found
+    return collapsed
 
 
 def _ranges(names: list[str], at: int) -> Iterator[tuple[int, str]]:
-    """For each number in that name: how many names count up in it, and their range."""
+    """Yield the length and text of the consecutive range that starts at each number in
+    ``names[at]``.
+    """
     first = names[at]
     for number in re.finditer(r"[0-9]+", first):
         before, after = first[: number.start()], first[number.end() :]

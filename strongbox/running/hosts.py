@@ -1,5 +1,7 @@
-"""Asks hosts from a command, without a deploy: as pyinfra connects, but one that is down stops
-nobody else, and none is locked."""
+"""Queries hosts from a CLI command, outside a deploy.
+
+It connects as pyinfra does, but locks no host, and an unreachable host does not stop the others.
+"""
 
 from __future__ import annotations
 
@@ -9,7 +11,8 @@ from dataclasses import dataclass, replace
 from pathlib import Path
 from typing import Any, TypeVar
 
-# Patches the standard library for gevent, so it comes before what opens connections.
+# Import first: it monkey-patches the standard library for gevent, which must precede any module
+# that opens connections.
 import pyinfra_cli.util as pyinfra_cli
 from paramiko import SSHException
 from pyinfra.api.config import Config
@@ -35,13 +38,18 @@ T = TypeVar("T")
 
 @dataclass(frozen=True)
 class Hosts:
-    """The hosts of an inventory; each is connected to when it is first asked."""
+    """SSH connections to the hosts of an inventory, each opened on first use."""
 
     cluster: Cluster
     state: Any
 
     def ask(self, name: str, question: Callable[[Any], T]) -> T:
-        """:param question: is given pyinfra's host."""
+        """Connect to the host `name` if necessary, and return the result of calling `question` on
+        it.
+
+        :param question: receives pyinfra's host object.
+        :raises Unanswered: if the connection or the query fails.
+        """
         host = self.state.inventory.get_host(name)
         try:
             if not host.connected:
@@ -51,13 +59,14 @@ class Hosts:
         except PyinfraError as error:
             raise Unanswered(str(error)) from None
         except (SSHException, EOFError, OSError) as error:
-            why = str(error) or "closed by the host or the network"
-            raise Unanswered(f"{lines.LOST} ({why})") from None
+            reason = str(error) or "closed by the host or the network"
+            raise Unanswered(f"{lines.LOST} ({reason})") from None
 
     def ask_first(self, names: Iterable[str], question: Callable[[Any], T]) -> tuple[str, T]:
-        """The first of these that answers, and what it says.
+        """Query the hosts `names` in order, and return the name and result of the first that
+        responds.
 
-        :raises Unanswered: when none does, with a line for each.
+        :raises Unanswered: if none responds, with one line for each host.
         """
         reasons = []
         for name in names:
@@ -70,9 +79,9 @@ class Hosts:
     def ask_all(
         self, names: Iterable[str], question: Callable[[Any], T]
     ) -> dict[str, T | Unanswered]:
-        """Asks all of these at the same time."""
-        asked = {name: self.state.pool.spawn(self._answer, name, question) for name in names}
-        return {name: answer.get() for name, answer in asked.items()}
+        """Query the hosts `names` concurrently, and return each host's result or error by name."""
+        greenlets = {name: self.state.pool.spawn(self._answer, name, question) for name in names}
+        return {name: greenlet.get() for name, greenlet in greenlets.items()}
 
     def _answer(self, name: str, question: Callable[[Any], T]) -> T | Unanswered:
         try:
@@ -82,28 +91,31 @@ class Hosts:
 
 
 def _as_joined(hosts: Hosts) -> Hosts:
-    """With the phase of a cluster whose brokers have joined one of somebody else."""
+    """Return `hosts` with the cluster's takeover phase read from the servers, if it joins an
+    existing one.
+    """
     cluster = hosts.cluster
     if not cluster.joins:
         return hosts
     files = {
         name: configuration(cluster, name) for name in (*cluster.brokers, *cluster.controllers)
     }
-    told = hosts.ask_all(
+    responses = hosts.ask_all(
         files, lambda host: properties_question(files[host.name], PROPERTIES).of(host)
     )
-    seen = {name: item for name, item in told.items() if isinstance(item, dict)}
+    properties = {name: item for name, item in responses.items() if isinstance(item, dict)}
     try:
-        return replace(hosts, cluster=in_phase(cluster, phase_of(cluster, seen)))
+        return replace(hosts, cluster=in_phase(cluster, phase_of(cluster, properties)))
     except PyinfraError as error:
         raise SettingsError(str(error)) from None
 
 
 @contextmanager
 def opened(path: str) -> Iterator[Hosts]:
-    """The hosts of an inventory file, with the connection settings of the project's config.py.
+    """Yield connections to the hosts of an inventory file, with the SSH settings of the folder's
+    config.py.
 
-    :raises SettingsError: when the inventory is refused.
+    :raises SettingsError: if the inventory is refused.
     """
     if not Path("config.py").is_file():
         raise SettingsError(ELSEWHERE)

@@ -1,4 +1,4 @@
-"""What a cluster that somebody else installed means for brokers that join it. Pure."""
+"""Checks whether new brokers can join an existing cluster, and derives their settings. Pure."""
 
 from __future__ import annotations
 
@@ -14,24 +14,25 @@ from strongbox.roles.kafka.settings import checked
 
 Settings = Mapping[str, Setting]
 _PLAINTEXT = "PLAINTEXT"
-_KAFKA_4 = 22  # its first metadata
-# Others have them otherwise, or `kafka_joins` has them.
+_KAFKA_4 = 22  # the first metadata.version level of Kafka 4
+# These differ between brokers, or belong in `kafka_joins`.
 _NOT_ALIKE = {"broker.rack", "host.name", "port", "inter.broker.protocol.version"}
 _CLASSES = re.compile(r".*(class|reporters|interceptors).*")
 _RIGHTS = "authorizer.class.name"
 _HERE = re.compile(r"(\d+@)?(localhost(?=[:/]|$)|127\.|\[::1\])")
 _OURS = {"INTERNAL", "CLIENT"}
-_BESIDE = "SECURED"  # the name of our controllers' listener, where theirs has the usual one
+# The new controllers' listener name, if the old controllers use the default one.
+_BESIDE = "SECURED"
 
 
 @dataclass(frozen=True)
 class Member:
-    """A broker.
+    """A broker of the cluster that is to be taken over.
 
-    :param address: where it answered.
-    :param level: the newest metadata that it can read; 0 in a cluster with ZooKeeper.
-    :param sizes: bytes of its copies of partitions, by topic and number.
-    :param defaults: settings of topics that have none of their own.
+    :param address: the HOST:PORT at which it responded.
+    :param level: the highest ``metadata.version`` level that it supports; 0 with ZooKeeper.
+    :param sizes: the bytes of each of its replicas, by topic and partition.
+    :param defaults: the values that topics inherit for settings that they do not override.
     """
 
     address: str
@@ -46,38 +47,43 @@ class Member:
 
     @property
     def controllers(self) -> list[str]:
-        """Names of listeners by which controllers are reached."""
+        """The listener names in ``controller.listener.names``, in upper case."""
         return re.findall(r"[\w-]+", self.value("controller.listener.names").upper())
 
     def protocol(self, name: str) -> str:
         pairs = re.sub(r"\s", "", self.value("listener.security.protocol.map").upper()).split(",")
-        # Kafka adds those of controllers by itself, and does not tell.
-        unnamed = _PLAINTEXT if name in self.controllers else name
-        return dict(pair.rsplit(":", 1) for pair in pairs if ":" in pair).get(name, unnamed)
+        # Kafka maps controller listeners to PLAINTEXT by default, without reporting that.
+        default = _PLAINTEXT if name in self.controllers else name
+        return dict(pair.rsplit(":", 1) for pair in pairs if ":" in pair).get(name, default)
 
     @property
     def listeners(self) -> dict[str, tuple[str, int]]:
-        """Those for brokers and applications: where others reach each, and its port."""
-        # Old releases have a port instead, where no file names any.
+        """The advertised address and bound port of each listener, by name, except the controller
+        listeners.
+        """
+        # Old releases fall back to `port` if `listeners` is not set.
         port = self.value("port") or "9092"
-        here = _endpoints(
+        bound = _endpoints(
             self.value("listeners") or f"PLAINTEXT://{self.value('host.name')}:{port}"
         )
-        # Before Kafka 3 this had a name and a port of its own, for the one without a name.
+        # Before Kafka 3, separate settings advertised the host and port of the default listener.
         name = self.value("advertised.host.name") or self.value("host.name")
         old = f"PLAINTEXT://{name}:{self.value('advertised.port') or port}"
         has_old = self.value("advertised.host.name") or self.value("advertised.port")
-        there = here | _endpoints(self.value("advertised.listeners") or (old if has_old else ""))
-        known = self.address.rpartition(":")[0]  # Kafka puts its own name where none is
+        advertised = bound | _endpoints(
+            self.value("advertised.listeners") or (old if has_old else "")
+        )
+        # Kafka advertises its own host name if none is set
+        fallback_host = self.address.rpartition(":")[0]
         return {
-            name: (f"{there[name][0] or known}:{there[name][1]}", int(port))
-            for name, (_, port) in here.items()
+            name: (f"{advertised[name][0] or fallback_host}:{advertised[name][1]}", int(port))
+            for name, (_, port) in bound.items()
             if name not in self.controllers
         }
 
     @property
     def between(self) -> str:
-        """The listener that brokers use among themselves."""
+        """The name of the inter-broker listener."""
         if name := self.value("inter.broker.listener.name"):
             return name.upper()
         protocol = self.value("security.inter.broker.protocol") or _PLAINTEXT
@@ -85,18 +91,24 @@ class Member:
 
 
 def _endpoints(told: str) -> dict[str, tuple[str, str]]:
-    """Host and port by the listener's name, which Kafka takes in any case."""
+    """Parse a ``listeners`` value into host and port by name, in upper case since Kafka ignores
+    case.
+    """
     found = re.findall(r"([\w-]+)://(.*?):(\d+)\s*(?:,|$)", told)
     return {name.upper(): (host, port) for name, host, port in found}
 
 
 def in_the_way(members: Mapping[int, Member]) -> list[str]:
-    """Why others cannot join, each with what to do about it."""
-    found: dict[str, list[int]] = {}
+    """Return the problems that prevent new brokers from joining the existing cluster, each with its
+    fix.
+    """
+    ids_by_problem: dict[str, list[int]] = {}
     for id_, member in sorted(members.items()):
         for problem in _problems(member):
-            found.setdefault(problem, []).append(id_)
-    lines = [f"broker {', '.join(map(str, ids))}: {problem}" for problem, ids in found.items()]
+            ids_by_problem.setdefault(problem, []).append(id_)
+    lines = [
+        f"broker {', '.join(map(str, ids))}: {problem}" for problem, ids in ids_by_problem.items()
+    ]
     if len({frozenset(member.listeners) for member in members.values()}) > 1:
         lines.append("the brokers have different listeners: configure the same ones on all")
     return lines
@@ -160,13 +172,13 @@ def _problems(member: Member) -> list[str]:
     if not member.value("process.roles"):
         return lines
     if member.level < FORGETS:
-        cuts_off = (
+        warning = (
             ". Kafka 4 drops support for client libraries older than 2.1: `strongbox help adopt` "
             "shows how to find them"
         )
         lines.append(
             "has controllers older than Kafka 4.4, which cannot be permanently replaced by new "
-            f"ones: upgrade all nodes to 4.4 first{cuts_off if member.level < _KAFKA_4 else ''}"
+            f"ones: upgrade all nodes to 4.4 first{warning if member.level < _KAFKA_4 else ''}"
         )
     lines += [
         f"the controllers use {member.protocol(name)} (listener {name}), for which the new "
@@ -178,14 +190,18 @@ def _problems(member: Member) -> list[str]:
 
 
 def declared(members: Mapping[int, Member]) -> dict[str, Any]:
-    """``kafka_joins``, and ``kafka_config`` with what all brokers have set alike."""
+    """Return the settings with which new brokers join the existing cluster.
+
+    They are ``kafka_joins`` and, where needed, ``controller_listener`` and a ``kafka_config`` with
+    the values that all old brokers share.
+    """
     members = dict(sorted(members.items()))
     first = next(iter(members.values()))
     listeners = first.listeners
-    between = first.between
-    names = [between, *(name for name in listeners if name != between)]
+    inter_broker = first.between
+    names = [inter_broker, *(name for name in listeners if name != inter_broker)]
     joins: dict[str, Any] = {
-        "brokers": {id_: item.listeners[between][0] for id_, item in members.items()},
+        "brokers": {id_: item.listeners[inter_broker][0] for id_, item in members.items()},
         "listeners": {
             name: min(item.listeners[name][1] for item in members.values()) for name in names
         },
@@ -200,24 +216,26 @@ def declared(members: Mapping[int, Member]) -> dict[str, Any]:
         joins["protocol"] = first.value("inter.broker.protocol.version").partition("-")[0]
     if first.value("auto.create.topics.enable") == "true":
         joins["creates_topics"] = True
-    if (least := int(first.value("min.insync.replicas") or 1)) > 1:
-        joins["min_insync_replicas"] = least
+    if (min_isr := int(first.value("min.insync.replicas") or 1)) > 1:
+        joins["min_insync_replicas"] = min_isr
     config = _config([item.settings for item in members.values()], "zookeeper" in joins)
-    found = {"kafka_joins": joins} | ({"kafka_config": config} if config else {})
-    # Controllers that take over need a listener beside the old one.
+    settings = {"kafka_joins": joins} | ({"kafka_config": config} if config else {})
+    # The new controllers need a listener name that differs from the old one.
     is_taken = "controllers" in joins and "controllers_listener" not in joins
-    return found | ({"controller_listener": _BESIDE} if is_taken else {})
+    return settings | ({"controller_listener": _BESIDE} if is_taken else {})
 
 
 def _ensemble(connect: str) -> str:
-    """With the port that ZooKeeper's clients take where none is named."""
+    """Return a ``zookeeper.connect`` value with the default port 2181 added to servers that have
+    none.
+    """
     servers, slash, folder = re.sub(r"\s", "", connect).partition("/")
     with_ports = (it if re.search(r":\d+$", it) else f"{it}:2181" for it in servers.split(","))
     return ",".join(with_ports) + (slash + folder).rstrip("/")
 
 
 def exposed(members: Mapping[int, Member]) -> list[str]:
-    """What the old brokers' release has open."""
+    """Return warnings about vulnerabilities that the old brokers' Kafka release may have."""
     if all(member.level >= FORGETS for member in members.values()):
         return []
     return [
@@ -227,32 +245,37 @@ def exposed(members: Mapping[int, Member]) -> list[str]:
 
 
 def classes(members: Mapping[int, Member]) -> list[str]:
-    """Settings that name classes, which new brokers do not have."""
-    found = {
+    """Return a warning for each old broker setting that names a Java class, which new
+    brokers lack.
+    """
+    warnings = {
         f"{name} = {item.value} in the old cluster: the new brokers "
         + ("enforce no ACLs until run 5" if name == _RIGHTS else "do not use it")
         for member in members.values()
         for name, item in member.settings.items()
         if item.value and item.value != item.by_default and _CLASSES.fullmatch(name)
     }
-    return sorted(found)
+    return sorted(warnings)
 
 
 def _config(settings: Sequence[Settings], zookeeper: bool) -> dict[str, str]:
+    """Return the non-default settings that all old brokers share and that
+    ``kafka_config`` accepts.
+    """
     release = kafka_configs.RELEASES[0 if zookeeper else 1]
-    found = {}
-    for name, item in settings[0].items():
-        value = item.value
-        if value is None or value == item.by_default:
+    shared = {}
+    for name, setting in settings[0].items():
+        value = setting.value
+        if value is None or value == setting.by_default:
             continue
         if name in _NOT_ALIKE or _CLASSES.fullmatch(name):
             continue
-        if any(other.get(name, item).value != value for other in settings):
+        if any(other.get(name, setting).value != value for other in settings):
             continue
         try:
             checked({name: value})
-        except ValueError:  # what this toolkit decides itself, or only the old release knows
+        except ValueError:  # managed by strongbox, or known only to the old release
             continue
         if not kafka_configs.problem("broker", name, value, release=release):
-            found[name] = value
-    return found
+            shared[name] = value
+    return shared

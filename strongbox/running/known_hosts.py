@@ -1,5 +1,8 @@
-"""Reads `known_hosts` as ssh does: pyinfra believes revoked keys, and lines that paramiko does not
-understand hide others from it."""
+"""Reads ``known_hosts`` files as OpenSSH does.
+
+pyinfra's own reader accepts revoked keys, and lines that paramiko cannot parse hide other lines
+from it.
+"""
 
 from __future__ import annotations
 
@@ -23,7 +26,7 @@ _AUTHORITY, _REVOKED = "@cert-authority", "@revoked"
 
 @dataclass(frozen=True)
 class HostKey:
-    """One key, and the hosts that it is said of."""
+    """One line of a ``known_hosts`` file: a public key and the host patterns that it applies to."""
 
     where: str
     marker: str
@@ -31,28 +34,33 @@ class HostKey:
     key: PKey
 
     def names_host(self, name: str) -> bool:
-        """Whether it is about that host; one that is excluded is not, whatever else matches."""
+        """Return whether this entry applies to the host `name`. A negated pattern overrides any
+        other match.
+        """
         name = name.lower()
         if self.names.startswith("|1|"):
             salt = self.names.split("|")[2]
             return str(HostKeys.hash_host(name, f"|1|{salt}|")) == self.names
-        found = False
+        is_match = False
         for pattern in self.names.lower().split(","):
             if _pattern(pattern.removeprefix("!")).fullmatch(name):
                 if pattern.startswith("!"):
                     return False
-                found = True
-        return found
+                is_match = True
+        return is_match
 
 
 @cache
 def _pattern(text: str) -> re.Pattern[str]:
-    # Brackets are those of [host]:port.
+    # Brackets are literal, as in [host]:port.
     return re.compile(translate(text.replace("[", "[[]")))
 
 
 class _Known:
-    """The keys of one type that a host may show; paramiko compares this with the one it shows."""
+    """A stand-in for a host key that compares equal to each accepted key of one type.
+
+    paramiko compares it with the key that the host presents. A revoked key raises `SSHException`.
+    """
 
     def __init__(self, accepted: list[HostKey], revoked: Sequence[HostKey]) -> None:
         self._accepted, self._revoked = accepted, revoked
@@ -69,56 +77,57 @@ class _Known:
     __hash__ = None  # type: ignore[assignment]
 
     def get_base64(self) -> str:
-        """For the message about another key."""
+        """Return the first accepted key, for paramiko's error message about a mismatched key."""
         return str(self._accepted[0].key.get_base64())
 
 
 class _ByType(dict[str, _Known]):
     def keys(self) -> list[str]:  # type: ignore[override]
-        """paramiko asks the host for the first."""
+        """Return the key types as a list, because paramiko requests the first one from the host."""
         return [*self]
 
 
 class KnownHosts(HostKeys):
-    """What paramiko asks for a host's keys."""
+    """A replacement for paramiko's `HostKeys` that supports wildcards, negation and
+    ``@revoked``.
+    """
 
     def __init__(self, lines: Sequence[HostKey], files: Sequence[str] = ()) -> None:
         super().__init__()
         self._lines, self.files = lines, files
 
     def lookup(self, hostname: str) -> Any:
-        """
-        The keys that a host may show, by type; none when it is unknown.
+        """Return the keys that a host may present, by key type, or None if the host is unknown.
 
-        :raises SSHException: when only an authority is known, as its certificates are not read.
+        :raises SSHException: if the host has only a ``@cert-authority`` entry, as host certificates
+            are not supported.
         """
-        about = [line for line in self._lines if line.names_host(hostname)]
+        entries = [line for line in self._lines if line.names_host(hostname)]
         port = re.fullmatch(r"\[(.*)\]:\d+", hostname)
-        if port and not any(line.marker != _REVOKED for line in about):
-            about += [line for line in self._lines if line.names_host(port[1])]
+        if port and not any(line.marker != _REVOKED for line in entries):
+            entries += [line for line in self._lines if line.names_host(port[1])]
         by_type: dict[str, list[HostKey]] = defaultdict(list)
-        for line in about:
+        for line in entries:
             if not line.marker:
                 by_type[line.key.get_name()].append(line)
-        if not by_type and (authority := [line for line in about if line.marker == _AUTHORITY]):
+        if not by_type and (ca_entries := [line for line in entries if line.marker == _AUTHORITY]):
             raise SSHException(
-                f"{authority[0].where} has only a @cert-authority entry for {hostname}, but SSH "
+                f"{ca_entries[0].where} has only a @cert-authority entry for {hostname}, but SSH "
                 "host certificates are not supported: add the host's own key, which ssh-keyscan "
                 "prints"
             )
-        revoked = [line for line in about if line.marker == _REVOKED]
-        known = {name: _Known(accepted, revoked) for name, accepted in by_type.items()}
-        return _ByType(known) if known else None
+        revoked = [line for line in entries if line.marker == _REVOKED]
+        matchers = {name: _Known(accepted, revoked) for name, accepted in by_type.items()}
+        return _ByType(matchers) if matchers else None
 
 
 @cache
 def read(files: tuple[str, ...]) -> KnownHosts:
-    """
-    What these files say; one that does not exist says nothing.
+    """Parse the ``known_hosts`` files, skipping those that do not exist.
 
-    :raises SSHException: when one cannot be read, as it may revoke keys.
+    :raises SSHException: if a file cannot be read, since it might revoke keys.
     """
-    found: list[HostKey] = []
+    entries: list[HostKey] = []
     for file in files:
         try:
             text = decode(Path(file).read_bytes(), "replace")
@@ -129,22 +138,22 @@ def read(files: tuple[str, ...]) -> KnownHosts:
                 f"{file}: {getattr(error, 'strerror', None) or error}; check that this "
                 "known_hosts file is a readable text file"
             ) from None
-        found += _lines(text, file)
-    return KnownHosts(found, files)
+        entries += _lines(text, file)
+    return KnownHosts(entries, files)
 
 
 def _lines(text: str, file: str) -> Iterator[HostKey]:
     for number, line in enumerate(text.split("\n"), 1):
-        words = line.split()
-        if not words or words[0].startswith("#"):
+        fields = line.split()
+        if not fields or fields[0].startswith("#"):
             continue
-        marker = words.pop(0) if words[0].startswith("@") else ""
-        if marker not in ("", _AUTHORITY, _REVOKED) or len(words) < 3:
+        marker = fields.pop(0) if fields[0].startswith("@") else ""
+        if marker not in ("", _AUTHORITY, _REVOKED) or len(fields) < 3:
             continue
-        names, kind, key, *_ = words
-        with suppress(Exception):  # one that cannot be read is passed over, whatever ails it
+        names, kind, key, *_ = fields
+        with suppress(Exception):  # skip any line that cannot be parsed
             entry = HostKeyEntry.from_line(f"- {kind} {key}")
-            if entry is not None:  # of a type that paramiko knows
-                found = HostKey(f"{file}:{number}", marker, names, entry.key)
-                found.names_host("")
-                yield found
+            if entry is not None:  # None if paramiko does not know the key type
+                host_key = HostKey(f"{file}:{number}", marker, names, entry.key)
+                host_key.names_host("")
+                yield host_key

@@ -1,5 +1,8 @@
-"""Connects to hosts as `ssh` does: OpenSSH says itself what its configuration means, and goes
-through jump hosts. pyinfra alone reads a part of that configuration, in a way of its own."""
+"""Makes pyinfra connect to hosts as ``ssh`` does.
+
+OpenSSH itself evaluates the SSH configuration and connects through jump hosts. pyinfra alone
+supports only part of that configuration, and interprets it differently.
+"""
 
 from __future__ import annotations
 
@@ -28,8 +31,9 @@ from pyinfra.connectors.sshuserclient import client as ssh_client
 
 from strongbox.running.ssh_config import USUAL, Answer, Unread, configuration
 
-# An SSH server turns some away while ten log in (MaxStartups), so only so many knock at a jump host
-# at once. Whoever still waits after these seconds has logged in there, and waits for the host.
+# sshd drops some connections while ten are authenticating (MaxStartups), so concurrent logins at a
+# jump host are limited. A connection still pending after this many seconds has logged in there, and
+# is waiting for the target host.
 _KNOCKING, _KNOCKS_S = BoundedSemaphore(8), 5
 _TIMEOUT_S = 20
 _UNDERWAY: set[int] = set()  # process groups that have not reached their host
@@ -38,27 +42,35 @@ _UNKNOWN = re.compile(r"No \S+ host key is known for (\S+) and you have requeste
 
 
 def install() -> None:
-    """Has pyinfra connect this way."""
+    """Replace pyinfra's SSH client and host key policy with those of this module."""
     ssh.SSHClient = Client  # type: ignore[misc]
     ssh_client.get_missing_host_key_policy = _policy
-    # pyinfra changes it while a host connects that has an agent of its own.
+    # Saved, because pyinfra changes the variable while it connects to a host with its own agent.
     Client.usual_agent = os.environ.get("SSH_AUTH_SOCK", "")
 
 
 def stop() -> None:
-    """Ends what is on its way to hosts, as Ctrl-C does not reach it."""
+    """Kill the proxy commands that are still connecting, since Ctrl-C does not reach their
+    sessions.
+    """
     for group in tuple(_UNDERWAY):
         _end(group)
 
 
 def _policy(checking: str | None) -> Any:
-    """Nobody is asked about a jump host, of which the inventory says nothing."""
-    found = _POLICY(checking or "yes")  # type: ignore[no-untyped-call]
-    return _Strict() if isinstance(found, ssh_client.StrictPolicy) else found
+    """Return the policy for unknown host keys, which is strict by default.
+
+    The default covers jump hosts, for which the inventory has no setting, so that nobody is
+    prompted.
+    """
+    policy = _POLICY(checking or "yes")  # type: ignore[no-untyped-call]
+    return _Strict() if isinstance(policy, ssh_client.StrictPolicy) else policy
 
 
 class _Strict(ssh_client.StrictPolicy):
-    """Names the files that were read, as SSH's configuration may have chosen others."""
+    """Rejects an unknown host key, naming the ``known_hosts`` files that the SSH configuration
+    selected.
+    """
 
     def missing_host_key(self, client: Any, hostname: str, key: Any) -> None:
         files = ", ".join(getattr(client.get_host_keys(), "files", ())) or "no file"
@@ -66,7 +78,9 @@ class _Strict(ssh_client.StrictPolicy):
 
 
 class Client(ssh_client.SSHClient):
-    """pyinfra's. What the inventory says of a host beats OpenSSH's configuration."""
+    """pyinfra's SSH client, configured through ``ssh -G``. The inventory overrides the SSH
+    configuration.
+    """
 
     usual_agent = ""
     _known_hosts_file: str | None = None
@@ -82,20 +96,23 @@ class Client(ssh_client.SSHClient):
         ssh_config_file: str | None = None,
         strict_host_key_checking: str | None = None,
     ) -> tuple[Any, ...]:
-        """What pyinfra connects with. It puts all of `initial_cfg` over that, so what must not
-        count is taken out there."""
-        told = {} if initial_cfg is None else initial_cfg
+        """Return the connection parameters for `hostname`, as OpenSSH resolves them.
+
+        pyinfra then overrides the result with all of `initial_cfg`, so entries that must not apply
+        are removed from `initial_cfg` in place.
+        """
+        overrides = {} if initial_cfg is None else initial_cfg
         checking = strict_host_key_checking or "yes"
-        timeout = told.get("timeout") or _TIMEOUT_S
+        timeout = overrides.get("timeout") or _TIMEOUT_S
         with TemporaryDirectory(prefix="strongbox-ssh-") as folder:
             file = configuration(folder, ssh_config_file, checking, self._known_hosts_file)
             try:
-                said = Answer(file, hostname, told.get("username"), told.get("port"))
+                resolved = Answer(file, hostname, overrides.get("username"), overrides.get("port"))
             except Unread as reason:
                 logger.debug("pyinfra reads the SSH configuration itself, as %s", reason)
                 try:
                     return super().parse_config(  # type: ignore[no-any-return,no-untyped-call]
-                        hostname, told, ssh_config_file, strict_host_key_checking
+                        hostname, overrides, ssh_config_file, strict_host_key_checking
                     )
                 except RecursionError:
                     raise SSHException(
@@ -103,40 +120,43 @@ class Client(ssh_client.SSHClient):
                         f"`ssh -G {hostname}` work on this machine, and check the SSH "
                         "configuration for a ProxyJump loop"
                     ) from None
-            name, port = said["hostname"], int(said["port"])
-            config: dict[str, Any] = {"username": said["user"], "port": port}
-            if command := said.command():
+            name, port = resolved["hostname"], int(resolved["port"])
+            config: dict[str, Any] = {"username": resolved["user"], "port": port}
+            if command := resolved.command():
                 config["sock"] = _through(command, timeout, self.usual_agent)
-        if alias := said["hostkeyalias"]:
-            # Known by that alone, without a port. paramiko would connect to what it looks up.
+        if alias := resolved["hostkeyalias"]:
+            # known_hosts lists the alias without a port. paramiko connects to the name that it
+            # looks up, so give it an open socket.
             if "sock" not in config:
                 config["sock"] = socket.create_connection((name, port), timeout)
             name, config["port"] = alias, 22
-            told.pop("port", None)
-        (agent,) = said.paths("identityagent") or ["SSH_AUTH_SOCK"]
+            overrides.pop("port", None)
+        (agent,) = resolved.paths("identityagent") or ["SSH_AUTH_SOCK"]
         agent = self.usual_agent or "none" if agent == "SSH_AUTH_SOCK" else agent
-        files, certificates = said.paths("identityfile"), said.paths("certificatefile")
+        files, certificates = resolved.paths("identityfile"), resolved.paths("certificatefile")
         if agent == "none":
-            told["allow_agent"] = False
-        elif told.get("allow_agent"):
-            self._agent = _Agent(agent, files, certificates, said["identitiesonly"] == "yes")
-        if "pkey" not in told:
+            overrides["allow_agent"] = False
+        elif overrides.get("allow_agent"):
+            self._agent = _Agent(agent, files, certificates, resolved["identitiesonly"] == "yes")
+        if "pkey" not in overrides:
             config |= _keys(files, certificates)
-        known = said.paths("userknownhostsfile") + said.paths("globalknownhostsfile")
+        known_hosts_files = resolved.paths("userknownhostsfile") + resolved.paths(
+            "globalknownhostsfile"
+        )
         return (
             name,
             config,
-            said["forwardagent"] == "yes",
+            resolved["forwardagent"] == "yes",
             _policy(checking),
-            tuple(item for item in known if item != "none"),
-            int(said["serveraliveinterval"]),
+            tuple(item for item in known_hosts_files if item != "none"),
+            int(resolved["serveraliveinterval"]),
             None if agent == "none" else agent,
         )
 
     def _key_from_filepath(self, *told: Any) -> PKey:
         try:
             return super()._key_from_filepath(*told)  # type: ignore[misc,no-any-return]
-        except ValueError as error:  # a DSA key, which paramiko takes for one of RSA
+        except ValueError as error:  # a DSA key, which paramiko mistakes for RSA
             raise SSHException(
                 f"{told[0]}: {error}; this SSH private key cannot be used: use an Ed25519, ECDSA "
                 "or RSA key"
@@ -144,8 +164,10 @@ class Client(ssh_client.SSHClient):
 
 
 class _Agent(Agent):
-    """Hands out keys in ssh's order: first those that the configuration names. A server hears of
-    few before it ends the connection."""
+    """An ssh-agent client that offers the configured keys first, as ``ssh`` does.
+
+    The order matters because a server disconnects after a few rejected keys.
+    """
 
     def __init__(
         self, path: str, files: Collection[str], certificates: Collection[str], only: bool
@@ -158,7 +180,7 @@ class _Agent(Agent):
         try:
             agent.connect(path)
             self._connect(agent)  # type: ignore[attr-defined]
-        except (OSError, SSHException):  # as good as none
+        except (OSError, SSHException):  # treat it as an agent without keys
             agent.close()
 
     def get_keys(self) -> tuple[AgentKey, ...]:
@@ -175,88 +197,95 @@ def _public(files: Collection[str]) -> Iterator[bytes]:
 
 
 def _keys(files: Collection[str], certificates: Collection[str]) -> dict[str, Any]:
-    """Those that a configuration names, as paramiko takes them."""
-    found: dict[str, Any] = {}
-    usual = [str(Path.home() / ".ssh" / name) for name in USUAL]
-    there = [file for file in files if Path(file).is_file() and not file.endswith(".pub")]
+    """Return paramiko's ``pkey`` and ``key_filename`` arguments for the configured keys and
+    certificates.
+    """
+    arguments: dict[str, Any] = {}
+    default_keys = [str(Path.home() / ".ssh" / name) for name in USUAL]
+    private_keys = [file for file in files if Path(file).is_file() and not file.endswith(".pub")]
     for certificate in certificates:
-        for file in there:
+        for file in private_keys:
             with suppress(PyinfraError, SSHException, OSError, ValueError):
                 key = load_key_with_certificate(
                     file, certificate_filename=certificate, allow_prompt=False
                 )
                 if _signed(certificate) == key.get_base64():
-                    found.setdefault("pkey", key)
-    # OpenSSH lists all the usual ones when none is named.
-    named = [file for file in there if file not in usual] if {*usual[:3]} <= {*files} else there
-    return found | ({"key_filename": named} if named else {})
+                    arguments.setdefault("pkey", key)
+    # OpenSSH lists all default keys when none is configured.
+    named = (
+        [file for file in private_keys if file not in default_keys]
+        if {*default_keys[:3]} <= {*files}
+        else private_keys
+    )
+    return arguments | ({"key_filename": named} if named else {})
 
 
 def _signed(certificate: str) -> str:
-    """The public key that it is about."""
+    """Return the public key that an SSH certificate file certifies, in base64."""
     identity = formats.load_ssh_public_identity(Path(certificate).read_bytes())
     key = identity.public_key() if isinstance(identity, formats.SSHCertificate) else identity
     return key.public_bytes(Encoding.OpenSSH, PublicFormat.OpenSSH).split()[1].decode()
 
 
 class _Way(socket.socket):
-    """A program's standard input and output."""
+    """A socket connected to the standard input and output of a proxy command."""
 
     setsockopt = None  # type: ignore[assignment]  # it has none of TCP's
 
 
 def _through(command: str, timeout: float, agent: str) -> _Way:
-    """
-    Connected by a program, once the host has said its first word.
+    """Start the proxy `command`, and return its socket once the host has sent its first byte.
 
-    :raises SSHException: with what the program says, when that does not come.
+    :raises SSHException: with the command's error output, if the host sends nothing.
     """
     ours, theirs = socket.socketpair()
     os.set_blocking(theirs.fileno(), True)
-    way, end = _Way(fileno=ours.detach()), theirs.fileno()
+    proxy_socket, child_fd = _Way(fileno=ours.detach()), theirs.fileno()
     with TemporaryFile() as errors:
         with _KNOCKING:
             with theirs:
-                # In a session of its own it has no terminal on which it could ask.
+                # In its own session, the command has no terminal on which to prompt.
                 program = subprocess.Popen(
                     f"exec {command}",
                     shell=True,
-                    stdin=end,
-                    stdout=end,
+                    stdin=child_fd,
+                    stdout=child_fd,
                     stderr=errors,
                     env=os.environ | {"SSH_AUTH_SOCK": agent},
                     start_new_session=True,
                 )
                 _UNDERWAY.add(program.pid)
-            begun = _speaks(way, min(timeout, _KNOCKS_S))
-        if begun is None:
-            begun = _speaks(way, timeout)
+            has_data = _speaks(proxy_socket, min(timeout, _KNOCKS_S))
+        if has_data is None:
+            has_data = _speaks(proxy_socket, timeout)
         _UNDERWAY.discard(program.pid)
-        if begun:
-            return way
-        way.close()
+        if has_data:
+            return proxy_socket
+        proxy_socket.close()
         _end(program.pid)
         program.wait()
         size = os.fstat(errors.fileno()).st_size
-        words = os.pread(errors.fileno(), size, 0).decode(errors="replace").splitlines()
-    words = [line.strip(" .") for line in words if not line.startswith("no such identity: ")]
-    silent = (
+        error_lines = os.pread(errors.fileno(), size, 0).decode(errors="replace").splitlines()
+    error_lines = [
+        line.strip(" .") for line in error_lines if not line.startswith("no such identity: ")
+    ]
+    fallback = (
         f"no response within {timeout:g} s"
-        if begun is None
+        if has_data is None
         else "the proxy command exited without a message"
     )
-    told = "; ".join(words[-4:]).replace(":; ", ": ") or silent
-    told = _UNKNOWN.sub(r"No host key for \1 found in known_hosts", told)
-    raise SSHException(f"through the jump host or proxy: {told}")
+    message = "; ".join(error_lines[-4:]).replace(":; ", ": ") or fallback
+    message = _UNKNOWN.sub(r"No host key for \1 found in known_hosts", message)
+    raise SSHException(f"through the jump host or proxy: {message}")
 
 
 def _end(group: int) -> None:
-    with suppress(OSError):  # none is left
+    with suppress(OSError):  # it has already exited
         os.killpg(group, signal.SIGKILL)
 
 
 def _speaks(way: _Way, timeout: float) -> bool | None:
-    """Whether anything comes; None when it was only waited for."""
+    """Return True if data arrives on the socket, False if it is closed, and None on a timeout."""
     way.settimeout(timeout)
     try:
         return bool(way.recv(1, socket.MSG_PEEK))

@@ -1,6 +1,7 @@
-"""What a run prints: what changed, what failed, and what to do. Hooks into pyinfra.
+"""Replaces pyinfra's output with a short report of what changed, what failed, and what to do.
 
-With ``-v`` pyinfra prints all it knows, as it does when its release lacks what is replaced here.
+pyinfra's own output stays with ``-v``, and if its release lacks the internals that are patched
+here.
 """
 
 from __future__ import annotations
@@ -41,7 +42,7 @@ from strongbox.running.terminal import (
     wipe_line_above,
 )
 
-# Each asks for pyinfra's own lists.
+# Each of these options selects pyinfra's own output.
 _VERBOSE = ("verbosity", "debug", "debug_all", "debug_facts", "debug_operations")
 _NEEDED = (
     (pyinfra_cli, "_handle_commands"),
@@ -52,14 +53,17 @@ _NEEDED = (
     (prints, "pretty_op_name"),
     (spinner, "_print_spinner"),
 )
-# What pyinfra logs from here is about its own work, but for `Host.log`, by which deploys speak.
+# Log records from these directories are pyinfra's routine messages, except those of `Host.log`,
+# which deploys use.
 _ROUTINE = tuple(str(Path(str(module.__file__)).parent) + os.sep for module in (api, pyinfra_cli))
 _TICK_S = 1.0
 Said = defaultdict[str, dict[str, list[str]]]
 
 
 def install() -> Output | None:
-    """Replaces pyinfra's output for deploys; None when its own stays."""
+    """Replace pyinfra's output for a deploy and return the new handler, or None if pyinfra's is
+    kept.
+    """
     context = click.get_current_context(silent=True)
     options = context.params if context else {}
     if not asked.is_deploy(options.get("operations") or ()):
@@ -67,25 +71,29 @@ def install() -> Output | None:
     if not all(hasattr(module, name) for module, name in _NEEDED):
         return None
     atexit.register(drop_unread)
-    made = Output(options)
+    handler = Output(options)
     if not options.get("debug"):
-        exceptions.WrappedError.show = _showing(exceptions.WrappedError.show, made)
+        exceptions.WrappedError.show = _showing(exceptions.WrappedError.show, handler)
     if any(options.get(name) for name in _VERBOSE):
         return None
     logger.handlers = [
-        made if isinstance(item, log.LogHandler) else item for item in logger.handlers
+        handler if isinstance(item, log.LogHandler) else item for item in logger.handlers
     ]
     api.set_formatter(lambda text, *_, **__: text)
-    pyinfra_cli.print_results = made.end
-    spinner._print_spinner = made.count
-    made.waits.install()
-    wipe_line_above()  # "Loading config", which comes before the file that installs this
-    return made
+    pyinfra_cli.print_results = handler.end
+    spinner._print_spinner = handler.count
+    handler.waits.install()
+    wipe_line_above()  # "Loading config", which pyinfra prints before config.py installs this
+    return handler
 
 
 def _showing(original: Any, output: Output) -> Any:
+    """Return a replacement for pyinfra's ``WrappedError.show`` that reports errors through
+    `output`.
+    """
+
     def show(error: Any, file: Any = None) -> None:
-        # A wrong type, value or name is a mistake in a deploy: pyinfra says where.
+        # These exceptions mean a bug in a deploy: let pyinfra show where it is.
         if isinstance(error.exception, TypeError | ValueError | LookupError):
             original(error, file)
         else:
@@ -95,7 +103,9 @@ def _showing(original: Any, output: Output) -> Any:
 
 
 class Output(BaseStateCallback, logging.Handler):
-    """Hears what pyinfra and the roles log, and says what matters of it."""
+    """A log handler and pyinfra callback that prints a run's plan, changes, warnings and
+    failures.
+    """
 
     def __init__(self, options: Mapping[str, Any]) -> None:
         super().__init__()
@@ -110,16 +120,19 @@ class Output(BaseStateCallback, logging.Handler):
         self.errors: Said = defaultdict(dict)
         self.foreseen: Said = defaultdict(dict)
         self.announced: set[tuple[str, str]] = set()
-        # What each host said of its errors, for the last line.
+        # Each host's error lines, for the run's final message.
         self.causes: dict[str, list[str]] = {}
         self.unreachable: set[str] = set()
-        # Said while hosts were changed; those that steps have followed are said again at the end.
+        # Warnings logged while applying changes. Those that a later step's output followed move to
+        # `passed`, and are repeated at the end.
         self.warnings: list[str] = []
         self.passed: list[str] = []
         self.waits = waits.Waits()
 
     def begin(self) -> None:
-        """Once all hosts are connected."""
+        """Start tracking waits and print the run's heading. Call it once all hosts are
+        connected.
+        """
         state.add_callback_handler(self.waits)  # type: ignore[no-untyped-call]
         if self.options["json_output"]:
             return
@@ -134,55 +147,62 @@ class Output(BaseStateCallback, logging.Handler):
             self.handleError(record)
 
     def _hear(self, record: logging.LogRecord) -> None:
+        """Print a log record at once, store it for its step's summary, or drop it if it
+        is routine.
+        """
         name, text = self._speaker(record.getMessage())
-        # In whose turn it is said, None outside of one.
+        # The host in whose context the record was logged, if any.
         host = ctx_host.get() if ctx_host.isset() else None  # type: ignore[no-untyped-call]
         operation = (host.current_op_hash or host.executing_op_hash or "") if host else ""
         if record.levelno >= logging.WARNING:
             text = self._with_inventory(text)
         if record.levelno >= logging.ERROR and host:
-            name = name or host.name  # pyinfra does not say whose upload has failed
-            kept = [self.causes]
+            name = name or host.name  # pyinfra does not name the host of a failed upload
+            error_stores = [self.causes]
             if operation and state.is_executing:
-                kept.append(self.errors[operation])  # told when it ends
-            # This only counts commands, or names a fact, after the reason, if there was any.
-            late = record.funcName == "log_error_or_warning"
-            for words in (of.setdefault(name, []) for of in kept):
-                if not (late and words):
-                    words.append(lines.brief(text))
+                error_stores.append(self.errors[operation])  # printed when the operation ends
+            # This message only counts commands or names a fact, and follows the real cause, if any.
+            is_follow_up = record.funcName == "log_error_or_warning"
+            for error_lines in (store.setdefault(name, []) for store in error_stores):
+                if not (is_follow_up and error_lines):
+                    error_lines.append(lines.brief(text))
             if _is_lost(state.inventory.get_host(name)):
                 self.causes[name].append(lines.LOST)
-            if len(kept) > 1:
+            if len(error_stores) > 1:
                 return
         if record.levelno >= logging.WARNING:
             text = lines.brief(text)
-            said = f"{name}: {text}" if name and not text.startswith(f"{name}:") else text
-            say(said, "red" if record.levelno >= logging.ERROR else "yellow")
+            message = f"{name}: {text}" if name and not text.startswith(f"{name}:") else text
+            say(message, "red" if record.levelno >= logging.ERROR else "yellow")
             if state.is_executing:
-                self.warnings.append(said)
+                self.warnings.append(message)
         elif record.funcName != "log" and record.pathname.startswith(_ROUTINE):
             return
         elif operation and name and not _by_command():
-            # With --diff, reasons stay with the differences that they are about.
-            brief = record.funcName == "log" and not state.config.DIFF
-            of = self.reasons if brief else self.details
-            of[operation].setdefault(name, []).append(text)
+            # With --diff, each reason is printed next to its diff.
+            is_reason = record.funcName == "log" and not state.config.DIFF
+            store = self.reasons if is_reason else self.details
+            store[operation].setdefault(name, []).append(text)
             self.announced.add((name, text))
-        # What a function does may take hours, so it is told at once; not what was said before.
+        # A function command can take hours, so print its messages at once, unless they were
+        # announced.
         elif (name, lines.announced(text)) not in self.announced:
             say(f"{name}: {text}" if name else text.removeprefix("--> "))
 
     def _speaker(self, message: str) -> tuple[str, str]:
-        """The host that pyinfra puts before a message, and the rest of it."""
+        """Split a log message into the host name that pyinfra prefixed, if any, and the remaining
+        text.
+        """
         for host in state.inventory if state.initialised else ():
             if message.startswith(f"[{host.name}]"):
                 return host.name, message.removeprefix(host.print_prefix)
         return "", message
 
     def plan(self, can_diff: bool) -> bool:
-        """What would change; then asks whether to do it, unless that is clear.
+        """Print the planned changes, and ask for confirmation unless ``-y``, ``--dry`` or
+        ``--json`` is given.
 
-        :return: whether pyinfra shall do the same in its own way.
+        :return: whether pyinfra should also show its own plan.
         """
         dry, as_json = self.options["dry"], self.options["json_output"]
         if self.options["yes"]:
@@ -192,10 +212,10 @@ class Output(BaseStateCallback, logging.Handler):
                     "yellow",
                 )
             return can_diff
-        found = prints.build_plan_json(state)
-        for item in found:
-            hosts = item["hosts_with_change"] + item["hosts_with_conditional_change"]
-            self._tell(item["op_hash"], hosts)
+        planned = prints.build_plan_json(state)
+        for operation in planned:
+            hosts = operation["hosts_with_change"] + operation["hosts_with_conditional_change"]
+            self._tell(operation["op_hash"], hosts)
         if as_json:
             return can_diff
         if dry or self.changes:
@@ -205,15 +225,17 @@ class Output(BaseStateCallback, logging.Handler):
                 confirming.ask_at_first_change(
                     lambda: prints.pretty_op_name(state.op_meta[self.running])
                 )
-            elif why := confirming.declined():
-                say(why)
+            elif refusal := confirming.declined():
+                say(refusal)
                 sys.exit(1 if state.failed_hosts else 0)
             self.began, self.changes = time.monotonic(), 0
             self.foreseen, self.reasons = self.reasons, defaultdict(dict)
         return False
 
     def _tell(self, operation: str, changed: Sequence[str]) -> None:
-        """A step that changes something, or had something to say."""
+        """Print a step with its hosts, reasons and details, if it changes something or has logged
+        messages.
+        """
         name = prints.pretty_op_name(state.op_meta[operation])
         details = self.details.pop(operation, {})
         reasons = self.reasons[operation]
@@ -242,7 +264,7 @@ class Output(BaseStateCallback, logging.Handler):
         self.position += lines.is_step(prints.pretty_op_name(state.op_meta[operation]))
 
     def operation_end(self, _state: Any, operation: str) -> None:  # type: ignore[override]
-        """Also called for one that ended the run."""
+        """Print the finished step and its failures. Also called for a step that aborted the run."""
         self.running = ""
         changed = [host.name for host in changed_by(state, operation)]
         for name in changed:
@@ -258,7 +280,7 @@ class Output(BaseStateCallback, logging.Handler):
     def operation_host_error(  # type: ignore[override]
         self, _state: Any, host: Any, operation: str, *_: int
     ) -> None:
-        # With its last words, if it had any.
+        # Record the failure even if the host logged no error.
         self.errors[operation].setdefault(host.name, [])
 
     def end(self, _state: Any) -> None:
@@ -270,28 +292,32 @@ class Output(BaseStateCallback, logging.Handler):
             say(warning, "yellow")
 
     def failures(self) -> None:
-        """Hosts that have failed since this was called last."""
-        for operation, said in self.errors.items():
-            for line in lines.failures(prints.pretty_op_name(state.op_meta[operation]), said):
+        """Print the host failures that have occurred since the last call."""
+        for operation, errors_by_host in self.errors.items():
+            for line in lines.failures(
+                prints.pretty_op_name(state.op_meta[operation]), errors_by_host
+            ):
                 say(line, "red")
         self.errors.clear()
 
     def before(self, asks: Callable[[Any], bool]) -> Callable[[Any], bool]:
-        """Who is asked whether to go on has heard what failed."""
+        """Wrap pyinfra's prompt to continue without failed hosts, so that the failures are printed
+        first.
+        """
 
-        def told(of: Any) -> bool:
+        def print_then_prompt(of: Any) -> bool:
             self.failures()
             return asks(of)
 
-        return told
+        return print_then_prompt
 
     def stopped(self, error: BaseException, message: str) -> None:
-        """The last words of a run that was refused or failed: who, why, and what to do."""
+        """Print the final message of a refused or failed run: which hosts, why, and what to do."""
         if self.running:
             self.operation_end(state, self.running)
         self.failures()
         self._remind()
-        # pyinfra tells a percentage here, and of a connection not whose it was.
+        # pyinfra's own message gives a percentage, or a connection error without its host.
         if isinstance(error, ConnectError):
             message = self._ended(self.unreachable, "cannot be reached")
         elif _raised_in(error, "fail_hosts"):
@@ -299,16 +325,18 @@ class Output(BaseStateCallback, logging.Handler):
         say(f"stopped: {self._with_inventory(message)}", "red")
 
     def _with_inventory(self, text: str) -> str:
-        """In commands that are to be run next."""
+        """Replace the placeholder ``INVENTORY`` in a message with this run's inventory."""
         return text.replace("INVENTORY", self.inventory)
 
     def _ended(self, hosts: Iterable[str], what: str) -> str:
-        """Who has ended the run, why, and how to go on."""
-        said = {name: self.causes.get(name, ()) for name in hosts}
-        return lines.ended(said, what, state.is_executing)
+        """Return a message that says which `hosts` ended the run, why, and how to continue."""
+        causes = {name: self.causes.get(name, ()) for name in hosts}
+        return lines.ended(causes, what, state.is_executing)
 
     def count(self, stop: Any, _queue: Any) -> None:
-        """Runs beside the work."""
+        """Show the run's progress and waits every second until `stop` is set, in place of pyinfra's
+        spinner.
+        """
         while not stop.is_set():
             if columns() and wants_progress():
                 progress(self._now())
@@ -334,12 +362,12 @@ class Output(BaseStateCallback, logging.Handler):
 
 
 def _by_command() -> bool:
-    """Whether a function speaks that pyinfra runs as a command."""
+    """Return whether the caller is inside a Python function that pyinfra runs as a command."""
     return any(frame.f_code.co_filename == command.__file__ for frame, _ in walk_stack(None))
 
 
 def _is_lost(host: Any) -> bool:
-    """Whether the connection to a host has ended while it was at work."""
+    """Return whether a connected host's SSH transport has closed."""
     client = getattr(host.connector, "client", None) if host.connected else None
     transport = client.get_transport() if client else None
     return transport is not None and not transport.is_active()

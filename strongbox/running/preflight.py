@@ -1,7 +1,8 @@
-"""Hooks into pyinfra, installed by the project's config.py.
+"""Validates the inventory and options before pyinfra connects, through hooks that config.py
+installs.
 
-pyinfra has no place of its own for a check of the whole inventory before it connects, so its
-`connect_all` is wrapped. Inventories without our groups are left alone by others' deploys.
+pyinfra has no hook for checking the whole inventory, so its `connect_all` is wrapped. Third-party
+deploys on inventories without strongbox's groups are not checked.
 """
 
 from __future__ import annotations
@@ -46,11 +47,11 @@ from strongbox.site import (
 from strongbox.site.evidence import crash_problems
 
 INTERRUPTED = 130
-# Deploys whose run ends with an exit code of its own, which pyinfra would make 0 or 1. The first
-# tells how hosts are, so it goes on without those that it cannot reach.
+# These two deploys end with their own exit code, which pyinfra would turn into 0 or 1. The first
+# only reports on hosts, so it continues without those that are unreachable.
 _VERIFICATION, _PROOF = "verify", "prove"
 _ROTATION, _MIGRATION, _MOVES = "rotate_certs", "migrate_to_kraft", "move_partitions"
-# By the setting that names hosts which are down, or leave.
+# Each setting that names hosts which are down or leaving, with the only deploy that accepts it.
 _MAY_LEAVE_OUT = {"rotate_without": _ROTATION, "volumes_without": "unlock", "move_off": _MOVES}
 
 
@@ -59,15 +60,19 @@ class PreflightError(PyinfraError):
 
 
 def install() -> None:
-    """Checks settings and options before connecting, and makes Ctrl-C exit with 130, not 0."""
+    """Install strongbox's pyinfra hooks: validation before connecting, the SSH client and the
+    output.
+
+    Also disables core dumps, and makes Ctrl-C exit with 130 instead of 0.
+    """
     no_core_dumps()
     ssh_client.get_host_keys = known_hosts.read
     openssh.install()
-    # Its errors reach pyinfra too; without a handler they would be printed with a traceback.
+    # paramiko's errors reach pyinfra too; without a handler they would also print a traceback.
     logging.getLogger("paramiko").addHandler(logging.NullHandler())
     python_files.install()
-    # It also asks for its connectors a dozen times, each from the files of every package, and for
-    # the types of its arguments at each operation and fact.
+    # Cache two slow lookups: pyinfra scans every package's files for connectors a dozen times, and
+    # resolves its argument types for each operation and fact.
     connectors.entry_points = cache(connectors.entry_points)
     arguments.all_global_arguments = cache(arguments.all_global_arguments)
     # pyinfra orders operations by the lines that call them. It would read the source around each
@@ -80,37 +85,37 @@ def install() -> None:
     if getattr(pyinfra_cli.connect_all, "strongbox", False):
         return
     connect_all, handle_commands = pyinfra_cli.connect_all, pyinfra_cli._handle_commands
-    told = output.install()
-    signal.signal(signal.SIGINT, partial(_interrupted, told))
+    reporter = output.install()
+    signal.signal(signal.SIGINT, partial(_interrupted, reporter))
 
-    def checked(state: Any) -> None:
-        if told:
-            state.add_callback_handler(told)
+    def check_and_connect(state: Any) -> None:
+        if reporter:
+            state.add_callback_handler(reporter)
         context = click.get_current_context()
         operations = context.params["operations"]
         context.with_resource(named_run(Path(operations[0]).name if operations else ""))
         deploys = asked.deploys(operations)
         if any(deploys) or any(group in state.inventory.groups for group in GROUPS):
             _check(state)
-        if told and state.should_raise_failed_hosts:
-            state.should_raise_failed_hosts = told.before(state.should_raise_failed_hosts)
+        if reporter and state.should_raise_failed_hosts:
+            state.should_raise_failed_hosts = reporter.before(state.should_raise_failed_hosts)
         try:
             connect_all(state)
         except PyinfraError:
             if not state.failed_hosts:
                 raise
-            raise PreflightError(_unreachable(state, told)) from None
+            raise PreflightError(_unreachable(state, reporter)) from None
 
-    def handled(state: Any, *arguments: Any, **options: Any) -> Any:
-        if told:
-            told.begin()
+    def handle_and_report(state: Any, *arguments: Any, **options: Any) -> Any:
+        if reporter:
+            reporter.begin()
         can_diff, *rest = handle_commands(state, *arguments, **options)
         if (verdict := getattr(state, "strongbox_verdict", None)) is not None:
             sys.exit(verdict)
-        return told.plan(can_diff) if told else can_diff, *rest
+        return reporter.plan(can_diff) if reporter else can_diff, *rest
 
-    checked.strongbox = True  # type: ignore[attr-defined]
-    pyinfra_cli.connect_all, pyinfra_cli._handle_commands = checked, handled
+    check_and_connect.strongbox = True  # type: ignore[attr-defined]
+    pyinfra_cli.connect_all, pyinfra_cli._handle_commands = check_and_connect, handle_and_report
 
 
 def _interrupted(told: output.Output | None, _signal: int, _frame: Any) -> None:
@@ -118,14 +123,18 @@ def _interrupted(told: output.Output | None, _signal: int, _frame: Any) -> None:
         told.failures()
     openssh.stop()
     say("interrupted: run the same command again to finish")
-    with suppress(OSError):  # Ctrl-C has ended the reader of a pipe too
+    with suppress(OSError):  # Ctrl-C may have ended the reader of a pipe too
         sys.stdout.flush()
-    # Not sys.exit: it is caught by whichever greenlet happens to run, and pyinfra then exits with
-    # 0. Closing the connections ends the locks on the hosts.
+    # Not sys.exit: whichever greenlet happens to run would catch it, and pyinfra would exit with 0.
+    # Closing the connections releases the locks on the hosts.
     os._exit(INTERRUPTED)
 
 
 def _check(state: Any) -> None:
+    """Validate the options and the inventory, and store the declared cluster in pyinfra's `state`.
+
+    :raises PreflightError: if an option or the inventory is refused.
+    """
     params = click.get_current_context().params
     for option, reason in (
         ("no_wait", "it exits with 0 even when every host failed"),
@@ -141,18 +150,18 @@ def _check(state: Any) -> None:
             f"nothing may follow {params['operations'][0]}, a deploy given by its module name: "
             "run one deploy at a time, and pass settings with --data KEY=VALUE"
         )
-    for verdict in {_VERIFICATION, _PROOF}.intersection(deploys):
+    for deploy_name in {_VERIFICATION, _PROOF}.intersection(deploys):
         if len(deploys) > 1:
             raise PreflightError(
-                f"deploys/{verdict}.py sets the exit code of the run: run it alone"
+                f"deploys/{deploy_name}.py sets the exit code of the run: run it alone"
             )
     if _PROOF in deploys and params.get("dry"):
         raise PreflightError(
             "deploys/prove.py crashes brokers and has no dry run: leave out --dry, and run it "
             "only in a lab or in staging"
         )
-    # Without -y pyinfra asks whether to go on without a host that failed. A single command can; in
-    # a deploy the next barrier would not. A verification does, and tells it.
+    # Without -y, pyinfra asks whether to continue without a failed host. A single command can, but
+    # a deploy would stop at its next barrier. A verification continues, and reports the host.
     if _VERIFICATION in deploys:
         state.should_raise_failed_hosts = lambda _: False
     elif asked.is_deploy(params["operations"]):
@@ -165,9 +174,11 @@ def _check(state: Any) -> None:
     problems += host_key_problems(state.inventory)
     if cluster is not None:
         take_passphrase(cluster)
-        found = archive_problems(cluster) + plugin_problems(cluster) + rule_problems(cluster)
-        found += user_problems(cluster) + audit_problems(cluster)
-        problems += map(cluster.as_written, found)
+        setting_problems = (
+            archive_problems(cluster) + plugin_problems(cluster) + rule_problems(cluster)
+        )
+        setting_problems += user_problems(cluster) + audit_problems(cluster)
+        problems += map(cluster.as_written, setting_problems)
         problems += _left_out(cluster, state, deploys)
         problems += crash_problems(cluster) if _PROOF in deploys else []
         if _MIGRATION in deploys and not cluster.leaves_zookeeper:
@@ -195,18 +206,24 @@ def _check(state: Any) -> None:
 
 
 def _lost(state: Any, leaving: Sequence[str]) -> frozenset[str]:
-    """Hosts that leave the cluster, and need not be there for that."""
-    found = set()
+    """Return the hosts in `leaving` that are unreachable. They can be removed from the cluster
+    anyway.
+    """
+    unreachable = set()
     for host in map(state.inventory.get_host, leaving):
         host.connect(show_errors=False)
         if not host.connected:
             say(f"{host.name} cannot be reached: its partitions will be copied from other brokers")
-            found.add(host.name)
-    return frozenset(found)
+            unreachable.add(host.name)
+    return frozenset(unreachable)
 
 
 def _unreachable(state: Any, told: output.Output | None) -> str:
-    """Who it is, where pyinfra says a percentage, and how to go on without where that can be."""
+    """Return an error message that names the unreachable hosts, and how to skip them if the deploy
+    can.
+
+    pyinfra's own message gives only a percentage.
+    """
     names = sorted(host.name for host in state.failed_hosts)
     causes = {name: told.causes.get(name, ()) if told else () for name in names}
     deploys = asked.deploys(click.get_current_context().params["operations"])
@@ -219,7 +236,9 @@ def _unreachable(state: Any, told: output.Output | None) -> str:
 
 
 def _left_out(cluster: Cluster, state: Any, deploys: Sequence[str]) -> list[str]:
-    """Who may be left out, by which deploy: for any other, all hosts have to be there."""
+    """Return a problem for each setting or option that skips hosts in a deploy that does not allow
+    it.
+    """
     problems = [
         f"{setting} is for deploys/{deploy}.py only: other deploys need all hosts"
         for setting, deploy in _MAY_LEAVE_OUT.items()
@@ -234,7 +253,10 @@ def _left_out(cluster: Cluster, state: Any, deploys: Sequence[str]) -> list[str]
 
 
 def host_key_problems(inventory: Any) -> list[str]:
-    """pyinfra's default believes whoever answers first, and beats what ~/.ssh/config says."""
+    """Return problems that name the SSH hosts without strict host key checking.
+
+    pyinfra's default trusts the first key that it sees, and overrides ``~/.ssh/config``.
+    """
     weaker: dict[str, list[str]] = {}
     for host in inventory:
         if isinstance(host.connector, SSHConnector):

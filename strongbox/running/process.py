@@ -1,5 +1,6 @@
-"""How a process on the operator's machine keeps the authorities' passphrase and keys to itself,
-and how a fork of it ends."""
+"""Keeps the CA passphrase and keys out of core dumps and child processes, and exits forked
+processes.
+"""
 
 from __future__ import annotations
 
@@ -14,22 +15,28 @@ from strongbox.roles.tls import passphrase
 
 
 def no_core_dumps() -> None:
-    """A core of this process, or of a child, would hold whatever key was open."""
+    """Disable core dumps of this process and its children, which would contain any
+    decrypted key.
+    """
     resource.setrlimit(resource.RLIMIT_CORE, (0, 0))
 
 
 def take_passphrase(cluster: Cluster) -> None:
-    """Takes the passphrase out of the environment, whether or not it will be used."""
+    """Move the CA passphrase from the environment into this process's memory, even if it is not
+    needed.
+    """
     sources = {node.tls.passphrase_source.variable for node in cluster.nodes.values()}
     for variable in {passphrase.DEFAULT_VARIABLE, *sources} - {""}:
         passphrase.take(variable)
 
 
 def end(code: object) -> NoReturn:
-    """As Python ends, but without going back to whoever forked this process, and without taking
-    apart all that was imported, which is dear in a fork.
+    """Run the exit handlers, flush the output and exit a forked process at once.
 
-    :param code: as of `SystemExit`.
+    This neither returns into the parent's code nor tears down the imported modules, which is slow
+    in a fork.
+
+    :param code: an exit code or message, as in `SystemExit`.
     """
     if code is not None and not isinstance(code, int):
         print(code, file=sys.stderr)

@@ -7,7 +7,8 @@ from collections.abc import Collection, Sequence
 from contextlib import suppress
 from dataclasses import dataclass
 
-# Patches the standard library for gevent, so it comes before what opens connections.
+# Import first: it monkey-patches the standard library for gevent, which must precede any module
+# that opens connections.
 import pyinfra_cli  # noqa: F401
 
 from strongbox.declared.cluster import Cluster
@@ -33,17 +34,26 @@ ROTATE = "pyinfra INVENTORY deploys/rotate_certs.py --data rotate=ca"
 
 
 class RevokeError(OperatorError):
-    """Why nothing was revoked, and what to do; a line for each."""
+    """A revocation, or the lifting of one, was refused or is incomplete. The message includes the
+    fix.
+    """
 
 
 @dataclass(frozen=True)
 class Revoked:
-    """``before`` are the rights that were there; ``changed`` is whether it had to be denied;
-    ``user`` is what is declared of one who logs in with a password, ``outside`` of one with a
-    certificate of an authority outside; ``declared`` is whether its rights are; ``listeners`` are
-    those that it has a bundle for; ``person`` is whether it is one, with a company's account.
-    ``unchecked`` are the servers that could not be asked whether it is a super user, and
-    ``workers`` are the Connect workers that refuse it."""
+    """The outcome of revoking a principal, with the facts needed to advise on replacing its
+    credentials.
+
+    :param before: the cluster's ACLs before the revocation.
+    :param changed: whether DENY ACLs had to be added.
+    :param user: its declaration as a SCRAM user, if it is one.
+    :param outside: its declarations as an application with an external certificate or token.
+    :param declared: whether ``access_acls`` declares its ACLs.
+    :param listeners: the listeners for which it has a bundle.
+    :param person: whether it is a person who logs in through OIDC.
+    :param unchecked: the servers that could not be asked whether it is a super user.
+    :param workers: the Connect workers that now reject it.
+    """
 
     principal: str
     before: Collection[Acl]
@@ -58,49 +68,57 @@ class Revoked:
 
 
 def revoke(inventory: str, name: str, operator: bool, dry: bool) -> Revoked:
-    """Denies everything to whoever has a certificate of that name, on open connections too."""
+    """Deny a principal every operation with DENY ACLs, which also apply to open connections.
+
+    The principal is added to the revocation list, and an operator is blocked on the Connect workers
+    too.
+    """
     with opened(inventory) as hosts:
-        people = _domains(hosts.cluster)
+        oidc_domains = _domains(hosts.cluster)
         principal = _principal(hosts.cluster, name, operator)
         operator, name = principal.endswith("@operators"), principal.removesuffix("@operators")
-        person = principal.partition("@")[2] in people
+        person = principal.partition("@")[2] in oidc_domains
         check(hosts.cluster, name, principal)
         folder = hosts.cluster.authority_folder
         user = users_of(hosts.cluster).get(principal)
-        companies = {
+        external_applications = {
             listener: names[principal]
             for listener, names in outside(hosts.cluster).items()
             if principal in names
         }
-        if principal.lower() in people:
+        if principal.lower() in oidc_domains:
             raise RevokeError(
                 f"{principal} is the login bundle of all users in that domain: revoke one user by "
                 f"e-mail address instead, such as anna@{principal.lower()}"
             )
         declared = hosts.cluster.shared.access.rights
-        known = hosts.cluster.kafka.entrances if hosts.cluster.kafka else ()
+        all_listeners = hosts.cluster.kafka.entrances if hosts.cluster.kafka else ()
         listeners = [
             item.listener
             for item in identities.load(folder)
             if item.principal == principal and item.listener
-        ] or [item.name for item in known if item.name in companies or (user and item.login)]
-        broker, found = from_any(hosts, "no broker answered, so nothing was revoked")
-        before = {Acl(*item) for item in found["rights"]}
+        ] or [
+            item.name
+            for item in all_listeners
+            if item.name in external_applications or (user and item.login)
+        ]
+        broker, broker_state = from_any(hosts, "no broker answered, so nothing was revoked")
+        before = {Acl(*item) for item in broker_state["rights"]}
         if not (
             user
-            or companies
+            or external_applications
             or person
             or _is_listed(hosts.cluster, principal)
             or any(acl.principal == f"User:{principal}" for acl in before)
         ):
             identities.named(identities.load(folder), principal)
         denied = denials(f"User:{principal}")
-        due = not denied <= before
-        if due and not dry:
+        needs_acls = not denied <= before
+        if needs_acls and not dry:
             _change(hosts, broker, Wanted(acls=frozenset(denied)))
         workers = [*hosts.cluster.workers] if operator else []
         still_open = _block_on_workers(hosts, workers, principal, dry)
-        # After the ACLs: a folder that cannot be written must not delay them.
+        # After the ACLs, so that an unwritable folder cannot delay them.
         if not dry:
             try:
                 revocations.update(folder, add=[principal])
@@ -108,10 +126,12 @@ def revoke(inventory: str, name: str, operator: bool, dry: bool) -> Revoked:
                 raise RevokeError(f"{principal} has its DENY ACLs, but {error}") from None
         unchecked = _check_servers(hosts, principal, dry)
         if still_open:
-            said = f"{principal} {'would be' if dry else 'is'} denied in Kafka, but not in Connect:"
-            raise RevokeError("\n".join([said, *still_open]))
+            heading = (
+                f"{principal} {'would be' if dry else 'is'} denied in Kafka, but not in Connect:"
+            )
+            raise RevokeError("\n".join([heading, *still_open]))
     if not dry:
-        # No authority's replacement shall wait for it.
+        # CA rotations must not wait for a revoked client.
         try:
             identities.forget(folder, name, operator)
         except OSError as error:
@@ -124,9 +144,9 @@ def revoke(inventory: str, name: str, operator: bool, dry: bool) -> Revoked:
     return Revoked(
         principal,
         before,
-        due,
+        needs_acls,
         user,
-        [*companies.values()],
+        [*external_applications.values()],
         principal in declared,
         listeners,
         person,
@@ -150,20 +170,22 @@ def lift(inventory: str, name: str, operator: bool, dry: bool) -> tuple[str, boo
                 "remove its may_not entries first"
             )
         listed = principal in revocations.load(folder).principals
-        broker, found = from_any(hosts, "no broker answered, so nothing was lifted")
-        due = listed or denied <= {Acl(*item) for item in found["rights"]}
-        if due and not dry:
-            # Listed until the last ACL is gone, so that the same command finishes a killed one.
+        broker, broker_state = from_any(hosts, "no broker answered, so nothing was lifted")
+        is_revoked = listed or denied <= {Acl(*item) for item in broker_state["rights"]}
+        if is_revoked and not dry:
+            # Keep it listed until the last ACL is gone, so that a rerun finishes a killed command.
             revocations.update(folder, add=[principal])
         on_workers = _lift_on_workers(hosts, principal, dry)
-        if due and not dry:
+        if is_revoked and not dry:
             _change(hosts, broker, Wanted(lifted=frozenset(lifted)))
             revocations.update(folder, remove=[principal])
-    return principal, due or on_workers
+    return principal, is_revoked or on_workers
 
 
 def _block_on_workers(hosts: Hosts, names: Sequence[str], principal: str, dry: bool) -> list[str]:
-    """Have the workers refuse an operator. Return a line for each that may still accept it."""
+    """Block an operator on the Connect workers. Return a message for each worker that may still
+    accept it.
+    """
     block = operators.revoke_command(principal, dry)
     answers = hosts.ask_all(names, lambda host: run_hidden(host, block))
     return [
@@ -177,9 +199,9 @@ def _block_on_workers(hosts: Hosts, names: Sequence[str], principal: str, dry: b
 
 
 def _lift_on_workers(hosts: Hosts, principal: str, dry: bool) -> bool:
-    """Return whether any worker had the operator's revocation.
+    """Unblock an operator on all Connect workers, and return whether any had blocked it.
 
-    :raises RevokeError: if one cannot be reached.
+    :raises RevokeError: if a worker is unreachable.
     """
     names = hosts.cluster.workers if principal.endswith(operators.SUFFIX) else ()
     lifts = operators.lift_command(principal, dry)
@@ -198,8 +220,8 @@ def _domains(cluster: Cluster) -> Collection[str]:
 
 
 def _principal(cluster: Cluster, name: str, operator: bool) -> str:
-    """Return the principal that brokers know *name* by, without ``User:``."""
-    # An operator is listed so everywhere.
+    """Return the Kafka principal for the client `name`, without the ``User:`` prefix."""
+    # Accept NAME@operators too, as all listings show operators that way.
     operator, name = operator or name.endswith("@operators"), name.removesuffix("@operators")
     principal = identities.principal(name, operator)
     is_person = principal.lower().partition("@")[2] in _domains(cluster)
@@ -207,7 +229,10 @@ def _principal(cluster: Cluster, name: str, operator: bool) -> str:
 
 
 def _is_listed(cluster: Cluster, principal: str) -> bool:
-    """Whether it is on the revocation list. An unreadable list must not stop a revocation."""
+    """Return whether `principal` is on the revocation list.
+
+    An unreadable list counts as empty, as it must not stop a revocation.
+    """
     with suppress(RevocationListError):
         return principal in revocations.load(cluster.authority_folder).principals
     return False
@@ -227,21 +252,25 @@ def _change(hosts: Hosts, broker: str, wanted: Wanted) -> None:
 
 
 def _check_servers(hosts: Hosts, principal: str, dry: bool) -> list[str]:
-    """Ask the brokers and controllers whether they run with the principal as a super user.
+    """Raise an error if a running broker or controller treats `principal` as a super user.
 
-    :return: those that did not answer, if the principal could be one: only operators can.
-    :raises RevokeError: if it is one, or may be one on a server that is due for a restart.
+    :return: the servers that did not respond; empty unless the principal is an operator, as only
+        operators can be super users.
+    :raises RevokeError: if it is a super user, or may still be one on a server that awaits a
+        restart.
     """
     probes = super_user_probes(hosts.cluster)
     answers = hosts.ask_all(probes, lambda host: probes[host.name].of(host, _ignore_errors=True))
-    known = {name: item for name, item in answers.items() if isinstance(item, SuperUsers)}
+    responses = {name: item for name, item in answers.items() if isinstance(item, SuperUsers)}
     is_operator = principal.endswith("@operators")
-    if passes := [name for name, item in known.items() if f"User:{principal}" in item.principals]:
-        problem = f"is still a super user on {', '.join(passes)}"
-    elif is_operator and (outdated := [name for name, item in known.items() if item.outdated]):
+    if super_user_on := [
+        name for name, item in responses.items() if f"User:{principal}" in item.principals
+    ]:
+        problem = f"is still a super user on {', '.join(super_user_on)}"
+    elif is_operator and (outdated := [name for name, item in responses.items() if item.outdated]):
         problem = f"may still be a super user on {', '.join(outdated)} (restart pending)"
     else:
-        return [name for name in probes if name not in known] if is_operator else []
+        return [name for name in probes if name not in responses] if is_operator else []
     acls = "DENY ACLs would have no effect" if dry else "the DENY ACLs now in place have no effect"
     raise RevokeError(
         f"{principal} {problem}. For a super user, {acls}: run "
@@ -250,13 +279,13 @@ def _check_servers(hosts: Hosts, principal: str, dry: bool) -> list[str]:
 
 
 def check(cluster: Cluster, name: str, principal: str) -> None:
-    """:raises RevokeError: for those whom no rule of Kafka's can stop."""
+    """Raise `RevokeError` if ACLs cannot block the principal, such as a super user or a host."""
     brokers = [node.kafka for node in cluster.brokers.values() if node.kafka]
     is_super = any(f"User:{principal}" in item.super_user_principals for item in brokers)
     if is_super or principal.endswith("@metrics"):
-        who = "a super user" if is_super else "not a Kafka principal"
+        description = "a super user" if is_super else "not a Kafka principal"
         raise RevokeError(
-            f"{principal} is {who}, so ACLs cannot block it. Rotate the CA of its "
+            f"{principal} is {description}, so ACLs cannot block it. Rotate the CA of its "
             f"certificate:\n{ROTATE} --data rotate_ca=cluster --data rotate_cut_off={principal}"
         )
     if any(settings.plain for settings in brokers):
@@ -285,7 +314,9 @@ def check(cluster: Cluster, name: str, principal: str) -> None:
 
 
 def advice(revoked: Revoked) -> list[str]:
-    """What is left to do for the owner of the name."""
+    """Return the steps that give the owner of a revoked principal new credentials, or disable a
+    person's account.
+    """
     if revoked.person:
         steps = [
             f"disable the account of {revoked.principal} at the identity provider, if not done yet"
@@ -296,12 +327,12 @@ def advice(revoked: Revoked) -> list[str]:
                 "pyinfra INVENTORY deploys/access.py",
             ]
         return steps
-    new = "NEW_NAME" + revoked.principal.removeprefix(revoked.principal.partition("@")[0])
-    operator = " --operator" if "@" in new else ""
+    new_principal = "NEW_NAME" + revoked.principal.removeprefix(revoked.principal.partition("@")[0])
+    operator = " --operator" if "@" in new_principal else ""
     steps = []
-    ways_in: list[Application | User] = [*revoked.outside]
+    credentials: list[Application | User] = [*revoked.outside]
     if revoked.user:
-        ways_in.append(revoked.user)
+        credentials.append(revoked.user)
         steps.append(
             f"declare NEW_NAME in kafka_users in place of {revoked.principal}, with a new password"
         )
@@ -323,15 +354,15 @@ def advice(revoked: Revoked) -> list[str]:
                 for listener in revoked.listeners
             ),
         ]
-    if not ways_in or any(item.same_as_certificate for item in ways_in):
-        folder = " --out FOLDER" if ways_in else ""
+    if not credentials or any(item.same_as_certificate for item in credentials):
+        folder = " --out FOLDER" if credentials else ""
         steps.append(f"strongbox client -i INVENTORY NEW_NAME{operator}{folder}")
     if revoked.declared:
         steps += [
-            f"declare {new} in access_acls in place of {revoked.principal}",
+            f"declare {new_principal} in access_acls in place of {revoked.principal}",
             "pyinfra INVENTORY deploys/access.py",
         ]
     else:
-        rules = hand_over(revoked.before, revoked.principal, new)
+        rules = hand_over(revoked.before, revoked.principal, new_principal)
         steps += [f"sudo kafka-cli acls {shlex.join(arguments)}" for arguments in rules]
     return steps

@@ -1,4 +1,4 @@
-"""The beginning of each deploy."""
+"""Starts each deploy: locks the host and loads the declared cluster in its current phase."""
 
 from __future__ import annotations
 
@@ -16,13 +16,13 @@ from strongbox.site.migration import as_found, refuse_without_zookeeper
 
 
 def begin() -> Cluster:
-    """Takes the present host's lock; returns what the inventory declares."""
+    """Lock the current host for this run, and return the cluster that the inventory declares."""
     session.begin()
     once("dropped properties", _warn_of_dropped_properties)
-    found = cluster()
-    if found.controllers and not found.has_zookeeper:
-        once("still needs ZooKeeper", lambda: refuse_without_zookeeper(found))
-    return found
+    declared = cluster()
+    if declared.controllers and not declared.has_zookeeper:
+        once("still needs ZooKeeper", lambda: refuse_without_zookeeper(declared))
+    return declared
 
 
 def _warn_of_dropped_properties() -> None:
@@ -31,10 +31,10 @@ def _warn_of_dropped_properties() -> None:
 
 
 def cluster(without: Collection[str] = ()) -> Cluster:
-    """What the inventory declares, in the phase that its hosts are in if it leaves ZooKeeper, or
-    has joined a cluster of somebody else.
+    """Return the declared cluster, with the phase of any KRaft migration or takeover read from the
+    hosts.
 
-    :param without: hosts that cannot be looked at.
+    :param without: hosts that cannot be inspected.
     """
     declared = cast(Cluster, state.strongbox_cluster)  # type: ignore[attr-defined]
     if declared.joins:

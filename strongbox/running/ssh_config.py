@@ -1,4 +1,4 @@
-"""What the operator's SSH configuration means for a host, by OpenSSH's own answer."""
+"""Resolves the operator's SSH configuration for a host by running ``ssh -G``."""
 
 from __future__ import annotations
 
@@ -18,7 +18,7 @@ from paramiko import SSHException
 
 from strongbox.roles.common.text import decode
 
-#: OpenSSH's keys when none is named. paramiko looks for the first three itself, if it may.
+#: OpenSSH's default keys. paramiko looks for the first three itself, if it is allowed to.
 USUAL = ("id_rsa", "id_ecdsa", "id_ed25519", "id_dsa", "id_ecdsa_sk", "id_ed25519_sk", "id_xmss")
 _INCLUDE = re.compile(r"^(\s*include\b[\s=]*)(.*)$", re.IGNORECASE | re.MULTILINE)
 _EVERYONES = "/etc/ssh/ssh_known_hosts"
@@ -26,19 +26,22 @@ _MOST_JUMPS = 10
 
 
 class Unread(Exception):
-    """OpenSSH says nothing about a host; the message says why."""
+    """``ssh -G`` could not resolve a host's configuration. The message gives the reason."""
 
 
 class Answer:
-    """What OpenSSH makes of its configuration for a host."""
+    """The effective SSH options for one host, as ``ssh -G`` prints them."""
 
     def __init__(
         self, file: str, hostname: str, user: str | None = None, port: int | None = None
     ) -> None:
-        """:raises Unread: when it says nothing."""
+        """Run ``ssh -G`` for `hostname` with the configuration `file`.
+
+        :raises Unread: if ssh is not installed or rejects the configuration.
+        """
         options = [*(("-l", user) if user else ()), *(("-p", str(port)) if port else ())]
         try:
-            done = subprocess.run(
+            process = subprocess.run(
                 ["ssh", "-G", "-F", file, *options, "--", hostname],
                 stdin=subprocess.DEVNULL,
                 capture_output=True,
@@ -48,27 +51,30 @@ class Answer:
             )
         except OSError:
             raise Unread("ssh is not installed on this machine") from None
-        if done.returncode:
-            raise Unread(f"ssh rejects its configuration: {done.stderr.strip()}")
+        if process.returncode:
+            raise Unread(f"ssh rejects its configuration: {process.stderr.strip()}")
         self._file, self._hostname = file, hostname
         self._said: dict[str, list[str]] = defaultdict(list)
-        for line in done.stdout.splitlines():
+        for line in process.stdout.splitlines():
             key, _, value = line.partition(" ")
             self._said[key].append(value)
 
     def __getitem__(self, key: str) -> str:
-        """Empty when nothing is said of it."""
+        """Return the first value of the option `key`, or an empty string if it is not set."""
         return next(iter(self._said.get(key, ())), "")
 
     def paths(self, key: str) -> list[str]:
-        said = self._said.get(key, [])
+        """Return the values of the option `key` as paths, with tokens, variables and ``~``
+        expanded.
+        """
+        values = self._said.get(key, [])
         if key.endswith("knownhostsfile"):  # all in one line
-            said = " ".join(said).split()
-        words = (os.path.expandvars(self._expanded(item)) for item in said)
-        return [str(Path(word).expanduser()) for word in words]
+            values = " ".join(values).split()
+        expanded = (os.path.expandvars(self._expanded(item)) for item in values)
+        return [str(Path(path).expanduser()) for path in expanded]
 
     def _expanded(self, text: str) -> str:
-        """With OpenSSH's tokens replaced, which it leaves as they are in its answer."""
+        """Replace OpenSSH's tokens such as ``%h`` in `text`, which ``ssh -G`` leaves unexpanded."""
         here = socket.gethostname()
         tokens = {
             "%": "%", "h": self["hostname"], "n": self._hostname, "p": self["port"],
@@ -78,9 +84,12 @@ class Answer:
         return re.sub("%(.)", lambda token: tokens.get(token[1], token[0]), text)
 
     def command(self) -> str:
-        """What leads to the host, if not the network alone; for jump hosts what `ssh` itself calls.
+        """Return the proxy command that reaches the host, or an empty string for a direct
+        connection.
 
-        :raises SSHException: when a jump host leads through itself.
+        For ``ProxyJump``, this is the ``ssh -W`` command that ssh itself would run.
+
+        :raises SSHException: if the jump hosts form a loop.
         """
         if self["proxycommand"] not in ("", "none"):
             return self._expanded(self["proxycommand"])
@@ -88,25 +97,27 @@ class Answer:
             return ""
         self._check_jumps()
         *first, last = self._jumps()
-        user, _, place = last.rpartition("@")
+        user, _, jump_host = last.rpartition("@")
         options = [*(("-J", ",".join(first)) if first else ()), *(("-l", user) if user else ())]
         target = f"[{self['hostname']}]:{self['port']}"
-        return shlex.join(["ssh", "-F", self._file, *options, "-W", target, f"ssh://{place}"])
+        return shlex.join(["ssh", "-F", self._file, *options, "-W", target, f"ssh://{jump_host}"])
 
     def _jumps(self) -> list[str]:
         return self._expanded(self["proxyjump"]).split(",")
 
     def _check_jumps(self) -> None:
-        """Each `ssh` would start the next, without an end."""
-        said = self
-        with suppress(Unread):  # `ssh` says why on the way
+        """Raise `SSHException` if the jump hosts form a loop, in which ssh would start itself
+        endlessly.
+        """
+        config = self
+        with suppress(Unread):  # ssh reports the error when it connects
             for _ in range(_MOST_JUMPS):
-                jump = said._jumps()[0]
+                jump = config._jumps()[0]
                 if not jump:
                     return
-                user, _, place = jump.rpartition("@")
-                said = Answer(self._file, f"ssh://{place}", user)
-            name = urlsplit(f"ssh://{place}").hostname
+                user, _, jump_host = jump.rpartition("@")
+                config = Answer(self._file, f"ssh://{jump_host}", user)
+            name = urlsplit(f"ssh://{jump_host}").hostname
             raise SSHException(
                 f"the jump host {name} is configured as its own jump host: put `ProxyJump none` "
                 f"under `Host {name}` in the SSH configuration"
@@ -114,47 +125,55 @@ class Answer:
 
 
 def configuration(folder: str, named: str | None, checking: str, known: str | None) -> str:
-    """A file with the operator's configuration and what holds on the whole way: `ssh` names it
-    to the `ssh` that it calls for a jump host, and hands on no other option."""
-    home, account = str(Path.home()), ""
+    """Write an SSH configuration file of the operator's settings and strongbox's options; return
+    its path.
+
+    The options must be in a file, because ssh passes only the file's name to the ssh that it starts
+    for a jump host.
+
+    :param named: the configuration file to use instead of the user's and the system's.
+    :param checking: the default for ``StrictHostKeyChecking``.
+    :param known: an additional ``known_hosts`` file.
+    """
+    home, passwd_home = str(Path.home()), ""
     with suppress(KeyError):
-        account = pwd.getpwuid(os.getuid()).pw_dir
+        passwd_home = pwd.getpwuid(os.getuid()).pw_dir
     copies: dict[Path, Path] = {}
 
-    def copy(file: Path) -> Path:
+    def copy_config(file: Path) -> Path:
         if file not in copies:
             copies[file] = Path(folder, str(len(copies)))
             text = ""
             with suppress(OSError, ValueError):
                 text = decode(file.read_bytes(), "surrogateescape")
-            text = _INCLUDE.sub(lambda line: included(line, file), text)
-            # OpenSSH knows the account's home, and not $HOME.
-            text = text if home == account else text.replace("~/", f"{home}/")
-            copies[file].touch(0o600)  # OpenSSH refuses what others may write
+            text = _INCLUDE.sub(lambda line: rewrite_include(line, file), text)
+            # OpenSSH takes the home directory from the passwd entry, not from $HOME.
+            text = text if home == passwd_home else text.replace("~/", f"{home}/")
+            copies[file].touch(0o600)  # OpenSSH rejects files that others can write
             copies[file].write_text(text, errors="surrogateescape")
         return copies[file]
 
-    def included(line: re.Match[str], file: Path) -> str:
-        # Beside the file, as pyinfra reads it, or where OpenSSH looks.
-        places = (file.absolute().parent, Path(home, ".ssh"))
-        found: list[Path] = []
+    def rewrite_include(line: re.Match[str], file: Path) -> str:
+        # Search next to the file, as pyinfra does, then where OpenSSH does.
+        search_dirs = (file.absolute().parent, Path(home, ".ssh"))
+        matches: list[Path] = []
         try:
-            words = shlex.split(os.path.expandvars(line[2]), comments=True)
+            patterns = shlex.split(os.path.expandvars(line[2]), comments=True)
         except ValueError:
-            return line[0]  # for OpenSSH to refuse
-        for word in words:
-            names = [str(place / Path(word).expanduser())[1:] for place in places]
-            found += next(filter(None, (sorted(Path("/").glob(name)) for name in names)), [])
-        return line[1] + " ".join(f'"{copy(item)}"' for item in found) if found else ""
+            return line[0]  # OpenSSH will report the syntax error
+        for pattern in patterns:
+            names = [str(place / Path(pattern).expanduser())[1:] for place in search_dirs]
+            matches += next(filter(None, (sorted(Path("/").glob(name)) for name in names)), [])
+        return line[1] + " ".join(f'"{copy_config(item)}"' for item in matches) if matches else ""
 
     files = [named] if named else ["~/.ssh/config", "/etc/ssh/ssh_config"]
-    lines = ["BatchMode yes"]  # asks nobody
+    lines = ["BatchMode yes"]  # never prompt
     if known:
         lines.append(f'GlobalKnownHostsFile "{Path(known).expanduser().absolute()}" {_EVERYONES}')
-    lines += [f'Include "{copy(Path(file).expanduser())}"' for file in files]
-    # What holds where the configuration says nothing.
+    lines += [f'Include "{copy_config(Path(file).expanduser())}"' for file in files]
+    # Defaults for options that the operator's configuration does not set.
     lines += ["Match all", f"StrictHostKeyChecking {checking}", "ServerAliveInterval 20"]
-    if home != account:
+    if home != passwd_home:
         with suppress(KeyError, OSError):
             lines.append(f"User {getuser()}")
         lines.append(f'UserKnownHostsFile "{home}/.ssh/known_hosts"')

@@ -1,4 +1,4 @@
-"""Standard error as an operator sees it: colours, width, and a line that tells how far work is."""
+"""Writes to standard error with colours, line wrapping and a progress line."""
 
 from __future__ import annotations
 
@@ -16,7 +16,7 @@ _UNTOLD = 80
 
 
 def columns() -> int:
-    """Of the terminal; 0 when standard error is none."""
+    """Return the terminal's width in columns, or 0 if standard error is not a terminal."""
     if not sys.stderr.isatty():
         return 0
     return os.get_terminal_size(sys.stderr.fileno()).columns or _UNTOLD
@@ -27,14 +27,21 @@ def styled(text: str, colour: str | None = None, bold: bool | None = None) -> st
 
 
 def say(text: str, colour: str | None = None) -> None:
-    """Work goes on when nobody can read it: the pipe was closed, or the log's disk is full."""
+    """Print `text` to standard error, masking secrets that are recognisable by their format.
+
+    Write errors are ignored, so that a run continues when its pipe is closed or the log's disk is
+    full.
+    """
     text = mask_forms(text)
     with suppress(OSError):
         click.echo(styled(text, colour) if colour else text, err=True)
 
 
 def drop_unread() -> None:
-    """At the end: what nobody can read would make Python end with an exit code of its own."""
+    """Flush standard error at exit, and redirect it to /dev/null if that fails.
+
+    Otherwise Python's own failed flush would change the exit code.
+    """
     try:
         sys.stderr.flush()
     except OSError:
@@ -42,14 +49,14 @@ def drop_unread() -> None:
 
 
 def say_folded(text: str, name: str) -> None:
-    """A line that begins with a name, folded where it is too long for the terminal."""
+    """Print `text` wrapped to the terminal's width, with its leading `name` in bold."""
     width = columns()
     folded = wrapped(text, width) if width else text
     say(folded.replace(name, styled(name, bold=True), 1))
 
 
 def wipe_line_above() -> None:
-    """Takes back what was printed last."""
+    """Erase the last printed line, if standard error is a terminal."""
     if columns():
         click.echo("\033[1A\r\033[K", err=True, nl=False)
 
@@ -59,8 +66,10 @@ def wants_progress() -> bool:
 
 
 def progress(text: str) -> None:
-    """Shows it until the next call, or until anything else is printed: what wipes the line waits in
-    the buffer of standard error."""
+    """Show `text` as a progress line on the terminal until anything else is printed.
+
+    The escape sequence that erases the line stays in standard error's buffer until the next output.
+    """
     width, stream = columns(), sys.stderr
     if width and wants_progress():
         if isinstance(stream, TextIOWrapper) and stream.write_through:  # with PYTHONUNBUFFERED

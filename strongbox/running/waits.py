@@ -16,12 +16,14 @@ from strongbox.running import lines
 
 #: A wait is reported after this long, and again at this interval.
 FIRST_S, AGAIN_S = 5.0, 60.0
-#: Work that names no condition is reported later, as many steps take a few seconds.
+#: Work without a named condition is reported later, as many steps take a few seconds.
 WORK_S = 15.0
 
 
 class Waits(BaseStateCallback):
-    """Combines the waits that roles record with the work that each host has not finished."""
+    """Tracks what each host is waiting for: a condition that a role recorded, or an unfinished step
+    or call.
+    """
 
     def __init__(self) -> None:
         self.steps: dict[str, Wait] = {}
@@ -31,7 +33,9 @@ class Waits(BaseStateCallback):
         self.reported: dict[Wait, float] = {}
 
     def install(self) -> None:
-        """Notice hosts that are slow outside of steps too, for which pyinfra has no callback."""
+        """Wrap pyinfra's ``Host`` methods to detect slow hosts outside steps, where it has no
+        callback.
+        """
         for method, condition in (
             ("connect", "the SSH connection"),
             ("run_shell_command", "the host to answer"),
@@ -70,36 +74,40 @@ class Waits(BaseStateCallback):
         """
         now = time.monotonic()
         work = [*self.calls, *self.steps.values()] if with_work else []
-        found = {wait.host: wait for wait in work if now - wait.began >= WORK_S}
+        by_host = {wait.host: wait for wait in work if now - wait.began >= WORK_S}
         for wait in WAITS:
-            found.pop(wait.host, None)
-        found |= {wait.host: wait for wait in WAITS if now - wait.began >= FIRST_S}
-        return [*found.values()]
+            by_host.pop(wait.host, None)
+        by_host |= {wait.host: wait for wait in WAITS if now - wait.began >= FIRST_S}
+        return [*by_host.values()]
 
     def due(self, with_work: bool) -> list[Wait]:
-        """Return the current waits that were not reported recently, and count them as reported.
+        """Return the current waits that were not reported recently, and mark them as reported.
 
-        Hosts that begin the same wait one after another are collected, not given a line each.
+        Hosts that begin the same wait one after another are reported together, not on a line each.
         """
         now = time.monotonic()
         recent = {wait.condition for wait, at in self.reported.items() if now - at < FIRST_S}
-        found = [
+        unreported = [
             wait
             for wait in self.current(with_work)
             if now - self.reported.get(wait, -AGAIN_S) >= AGAIN_S and wait.condition not in recent
         ]
-        self.reported |= dict.fromkeys(found, now)
-        return found
+        self.reported |= dict.fromkeys(unreported, now)
+        return unreported
 
 
 def described(waits: Iterable[Wait]) -> list[str]:
-    """Return one line for each condition, with its hosts and the longest wait."""
+    """Return one line for each condition in `waits`, with the waiting hosts and the longest
+    duration.
+    """
     by_condition: dict[str, list[Wait]] = {}
     for wait in waits:
         by_condition.setdefault(wait.condition, []).append(wait)
     return [
         lines.waiting(
-            [wait.host for wait in some], condition, time.monotonic() - min(it.began for it in some)
+            [wait.host for wait in group],
+            condition,
+            time.monotonic() - min(it.began for it in group),
         )
-        for condition, some in by_condition.items()
+        for condition, group in by_condition.items()
     ]
