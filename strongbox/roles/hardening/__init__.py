@@ -1,0 +1,3 @@
+"""Host hardening: keeps memory off the disks (swap, core dumps, hibernation) and service files
+private.
+"""

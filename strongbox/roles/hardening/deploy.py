@@ -1,4 +1,6 @@
-"""Keeps memory and files from those who have no business with them."""
+"""Deploy steps that harden the kernel, restrict file permissions, record installed software and
+dump heaps.
+"""
 
 from __future__ import annotations
 
@@ -18,7 +20,12 @@ from strongbox.roles.hardening.operations import (
 
 
 def protect(node: HardenedHost) -> None:
-    """Called before the host gets any key: what is in memory by then can already be on a disk."""
+    """Stop memory from reaching a disk or another process, and disable needrestart's automatic
+    restarts.
+
+    Call this before the host receives any key: memory may already have been written to a disk by
+    then.
+    """
     if files := not_restarted(node.unit, system()):
         managed_paths(name="Hardening: disable automatic restarts by needrestart", wanted=files)
     if node.settings.kernel_unprotected:
@@ -28,19 +35,23 @@ def protect(node: HardenedHost) -> None:
 
 
 def keep_private(node: HardenedHost) -> None:
-    """Called when the service's folders are there."""
+    """Make the service's files private to its account. Call this once its directories exist."""
     private_files(name="Hardening: file ownership and permissions", node=node)
 
 
 def record_software(node: HardenedHost) -> None:
-    """Called when all of it is installed, and before anything runs it."""
+    """Write the manifests of the installed software. Call this after installing all of it, and
+    before running any.
+    """
     recorded_software(name="Hardening: software manifest", folders=node.software)
 
 
 def dump_heap(hosts: Mapping[str, HardenedHost], spared: Callable[[], None]) -> None:
-    """Called by every host: the one that the settings name writes its service's heap to a file.
+    """Write a Java heap dump of the service on the host that ``hardening_heap_dump`` names. Call
+    this on every host.
 
-    :param spared: raises when the cluster cannot do without the present host's service for a while.
+    :param spared: raises an error if pausing the current host's service would harm the cluster's
+        availability.
     """
     node = hosts[host.name]
     if host.name == heap.named(hosts, node.settings.heap_dump):

@@ -1,4 +1,4 @@
-"""What a verification says of a host's kernel, swap and dumps: from what a run asks too."""
+"""Checks of a host's kernel parameters, swap, core dumps and time source, for deploys/verify.py."""
 
 from __future__ import annotations
 
@@ -22,70 +22,81 @@ def _seen(name: str, settings: HardeningSettings) -> Kernel:
 
 
 def values(name: str, settings: HardeningSettings, keys: Collection[str]) -> str:
-    """What these settings of the kernel are, on the host of that name."""
+    """Return the current values of the given sysctls on the named host, as one line."""
     return ", ".join(f"{key} = {_seen(name, settings).sysctl.get(key)}" for key in keys)
 
 
 def other_values(name: str, settings: HardeningSettings, keys: Collection[str]) -> list[str]:
-    """Those that are not as declared, one line each."""
-    seen = _seen(name, settings)
+    """Return one line for each of the given sysctls that differs from its declared value."""
+    observed = _seen(name, settings)
     return [
-        f"{key} is {seen.sysctl.get(key, 'unknown to this kernel')}, not {value}"
-        for key, value in plan.other_values(settings, seen, keys).items()
+        f"{key} is {observed.sysctl.get(key, 'unknown to this kernel')}, not {value}"
+        for key, value in plan.other_values(settings, observed, keys).items()
     ]
 
 
 def swapped(name: str, settings: HardeningSettings) -> list[str]:
-    """Where memory is written to a disk in the clear."""
-    seen = _seen(name, settings)
+    """Return one line for each active swap area that writes memory to a disk without a random
+    encryption key.
+    """
+    observed = _seen(name, settings)
     return [
         f"swap on {item.path} is not encrypted with a random key"
-        for item in seen.swaps
-        if not plan.is_encrypted(item, seen)
+        for item in observed.swaps
+        if not plan.is_encrypted(item, observed)
     ]
 
 
 def swaps(name: str, settings: HardeningSettings) -> Observed:
-    """Describe the active swap. A kernel that reports no memory was not read."""
-    seen = _seen(name, settings)
-    active = ", ".join(item.path for item in seen.swaps) or "none"
-    return Observed(int(seen.available_kib > 0), f"active swap: {active}")
+    """Describe the host's active swap areas. If the kernel reports no available memory, it counts
+    as not inspected.
+    """
+    observed = _seen(name, settings)
+    active = ", ".join(item.path for item in observed.swaps) or "none"
+    return Observed(int(observed.available_kib > 0), f"active swap: {active}")
 
 
 def dumped(name: str, settings: HardeningSettings) -> list[str]:
-    """What else could write memory to a disk: sleep, a crash kernel, systemd-coredump."""
-    seen = _seen(name, settings)
-    asked = question(in_force, _CONFIGURATION, blank=dict[str, str]())
-    stores = known(recall(asked, name), f"the core dump configuration of {name}")
+    """Return one line for each way besides swap that memory could reach a disk: sleep, kdump or
+    systemd-coredump.
+    """
+    observed = _seen(name, settings)
+    probe = question(in_force, _CONFIGURATION, blank=dict[str, str]())
+    config = known(recall(probe, name), f"the core dump configuration of {name}")
     units = (*plan.SLEEP_TARGETS, *system(name).takes_cores)
-    found = [f"{unit} is not masked" for unit in units if unit not in seen.masked]
-    if seen.crash_kernel and not settings.kdump_allowed:
-        found.append("a crash kernel is loaded, which writes all memory to a disk after a panic")
-    return found + [
-        f"systemd-coredump uses {key}={stores.get(key, '')}, not {value}: see systemd-analyze "
+    findings = [f"{unit} is not masked" for unit in units if unit not in observed.masked]
+    if observed.crash_kernel and not settings.kdump_allowed:
+        findings.append("a crash kernel is loaded, which writes all memory to a disk after a panic")
+    return findings + [
+        f"systemd-coredump uses {key}={config.get(key, '')}, not {value}: see systemd-analyze "
         f"cat-config {_CONFIGURATION}"
         for key, value in NO_DUMPS.items()
-        if stores.get(key) != value
+        if config.get(key) != value
     ]
 
 
 def _time(name: str) -> TimeSource:
-    """:raises CouldNotLook: when no service that is known here sets its clock."""
-    asked = question(time_source, blank=TimeSource("", []))
-    found = known(recall(asked, name), f"the time source of {name}")
-    if not found.keeper:
+    """Return the named host's time synchronization service and its NTP server.
+
+    :raises CouldNotLook: if neither chronyd nor systemd-timesyncd runs.
+    """
+    probe = question(time_source, blank=TimeSource("", []))
+    source = known(recall(probe, name), f"the time source of {name}")
+    if not source.keeper:
         raise CouldNotLook(
             f"neither chronyd nor systemd-timesyncd synchronizes the clock of {name}: enable one "
             "of them, and configure it with the NTP servers that hardening_time_servers lists"
         )
-    return found
+    return source
 
 
 def by_whom(name: str) -> str:
-    found = _time(name)
-    return f"{found.keeper} is synchronized with {' = '.join(found.names) or 'no server'}"
+    source = _time(name)
+    return f"{source.keeper} is synchronized with {' = '.join(source.names) or 'no server'}"
 
 
 def other_time(name: str, servers: Collection[str]) -> list[str]:
-    """Whether a clock goes by the time of none of these servers."""
+    """Return a finding if the host's clock is not synchronized with any of the given NTP
+    servers.
+    """
     return [] if {*_time(name).names} & {*servers} else [by_whom(name)]

@@ -1,4 +1,6 @@
-"""What a host is asked: what its kernel does with memory, and who may read a service's files."""
+"""Builds the probes and `find` expressions for a host's kernel settings, file permissions and heap
+dumps.
+"""
 
 from __future__ import annotations
 
@@ -19,14 +21,20 @@ from strongbox.roles.hardening.settings import HardeningSettings
 
 
 def kernel_question(settings: HardeningSettings, name: str = "") -> Question[Kernel]:
-    """:param name: of the host; the present one's when there is none."""
+    """Return the probe for a host's sysctls, swap, masked units and crash kernel.
+
+    :param name: the host; by default the current one.
+    """
     keys, units = [*plan.sysctl(settings)], [*plan.UNITS, *system(name).takes_cores]
     return question(kernel, keys, units, blank=Kernel(dict.fromkeys(keys, plan.UNKNOWN)))
 
 
 def files_question(node: HardenedHost) -> Question[list[str]]:
-    """Files of the service that are another user's, or that anyone else has any right to; and those
-    of the software that others than root can change. What is absent has none."""
+    """Return the probe for files with wrong owners or permissions.
+
+    It finds service files that another user owns or can access, and software that users other than
+    root can change. Missing directories are ignored.
+    """
     own = loose(node.unit).split()
     searches = [
         [*node.folders, "-xdev", "-mindepth", "1", *own],
@@ -37,14 +45,17 @@ def files_question(node: HardenedHost) -> Question[list[str]]:
 
 
 def heap_question(node: HardenedHost, folder: str) -> Question[Process]:
-    """Whether the service's heap could be written to that folder now."""
-    nothing = Process(0, -1, dump=False, free_kib=0, process_kib=0, exposed="")
-    return question(heap, node.unit, node.root, folder, node.guard, blank=nothing)
+    """Return the probe for whether the service's Java heap can be dumped to *folder* now."""
+    no_process = Process(0, -1, dump=False, free_kib=0, process_kib=0, exposed="")
+    return question(heap, node.unit, node.root, folder, node.guard, blank=no_process)
 
 
 def everywhere(folders: Sequence[str], state: str) -> StringCommand:
-    """Shell that has `find` look for ``$wanted`` in all of them. Files come and go meanwhile, so it
-    says nothing of those that it did not find again."""
+    """Return a shell command that runs `find` on the folders and *state*, with the expression in
+    ``$wanted``.
+
+    Errors are suppressed, because files can disappear during the search.
+    """
     return StringCommand(
         "{ find", *shell_words(folders), f"-xdev -mindepth 1 $wanted; find {state} $wanted; }}",
         "2>/dev/null",
@@ -52,19 +63,20 @@ def everywhere(folders: Sequence[str], state: str) -> StringCommand:
 
 
 def others(user: str) -> str:
-    """For `find`: what is not the service's own."""
+    """Return a `find` expression for files whose owner or group is not *user*."""
     return f"( ! -user {user} -o ! -group {user} )"
 
 
-#: For `find`: what anyone but the owner has a right to, or what hands on the owner's rights. A link
-#: has none of its own.
+#: For `find`: files with any group or other permission, or a setuid, setgid or sticky bit. Symbolic
+#: links have no permissions of their own.
 OPEN = "( ! -type l -perm /7077 )"
 
-#: For `find`: what others than its owner can change, or what hands on the owner's rights.
+#: For `find`: files that group or others can write, or with a setuid, setgid or sticky bit.
 WRITABLE = "( ! -type l -perm /7022 )"
-#: For `find`: what others than root can change.
+#: For `find`: files that users other than root can change.
 CHANGEABLE = f"( {others('root')} -o {WRITABLE} )"
 
 
 def loose(user: str) -> str:
+    """Return a `find` expression for files that *user* does not own, or that others can access."""
     return f"( {others(user)} -o {OPEN} )"

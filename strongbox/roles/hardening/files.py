@@ -1,6 +1,5 @@
-"""What lies on a host so that memory reaches no disk after a boot either.
-
-Pure: no pyinfra, no host.
+"""Renders the sysctl, coredump and needrestart files that keep a host hardened across reboots.
+Pure.
 """
 
 from __future__ import annotations
@@ -14,10 +13,11 @@ from strongbox.roles.common.systems import System
 from strongbox.roles.hardening.plan import sysctl
 from strongbox.roles.hardening.settings import HardeningSettings
 
-# The last name of all, as systemd-sysctl lets the last file win: systemd-coredump brings one too.
+# Named to sort last, because in systemd-sysctl the last file wins, and systemd-coredump ships one
+# too.
 SYSCTL = "/etc/sysctl.d/zz-strongbox.conf"
 COREDUMP = "/etc/systemd/coredump.conf.d"
-#: What systemd-coredump is told: to keep nothing of a process that crashed.
+#: Settings that make systemd-coredump store nothing of a crashed process.
 NO_DUMPS = {"Storage": "none", "ProcessSizeMax": "0"}
 # The last file wins here too.
 NEEDRESTART = "/etc/needrestart/conf.d/zz-strongbox.conf"
@@ -26,13 +26,14 @@ _HEAD = "# Written by strongbox: a change made here is undone.\n"
 
 @dataclass(frozen=True)
 class HardenedHost:
-    """
+    """All inputs of the hardening role for one host.
+
     :param hostname: the host's `common_hostname`.
-    :param unit: its service, and the service's account.
-    :param folders: what the service writes to.
-    :param root: root's own folder above them, on the encrypted volume.
-    :param guard: shell command that fails when the service's folders are not encrypted.
-    :param software: folders with all that the service runs but Java.
+    :param unit: the name of its service, and of the service's account.
+    :param folders: the directories that the service writes to.
+    :param root: their root-owned parent directory, on the encrypted volume.
+    :param guard: shell command that fails if the service's directories are not encrypted.
+    :param software: the directories with all software that the service runs, except Java.
     """
 
     settings: HardeningSettings
@@ -46,12 +47,16 @@ class HardenedHost:
 
     @property
     def state(self) -> str:
-        """Folder in which the unit records what it was started with."""
+        """The directory under /run in which the unit records the configuration that it started
+        with.
+        """
         return f"/run/strongbox-{self.unit}"
 
 
 def not_restarted(unit: str, system: System) -> list[ManagedDirectory | ManagedFile]:
-    """Keeps a host from restarting its service at a time of its own, whatever the others do."""
+    """Return the files that stop needrestart from restarting the service without regard to the
+    other hosts.
+    """
     if not system.restarts:
         return []
     lines = f"{_HEAD}$nrconf{{override_rc}}{{qr(^{unit}\\.service$)}} = 0;\n"
@@ -63,7 +68,9 @@ def not_restarted(unit: str, system: System) -> list[ManagedDirectory | ManagedF
 
 
 def wanted(settings: HardeningSettings) -> list[ManagedDirectory | ManagedFile]:
-    """Folders and files in the order in which they must be written."""
+    """Return the sysctl and systemd-coredump configuration files, in the order in which they must
+    be written.
+    """
     if settings.kernel_unprotected:
         return []
     lines = "".join(f"{key} = {value}\n" for key, value in sysctl(settings).items())

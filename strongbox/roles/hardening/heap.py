@@ -1,7 +1,4 @@
-"""A service's Java heap as a file, for support: when it may be written, and how.
-
-Pure: no pyinfra, no host.
-"""
+"""Decides where a service's Java heap dump is written, and whether it is safe to take one. Pure."""
 
 from __future__ import annotations
 
@@ -13,7 +10,8 @@ from strongbox.roles.common.systems import Need
 from strongbox.roles.hardening.files import HardenedHost
 from strongbox.roles.hardening.host.heap import Process
 
-#: What reads the memory of a process that lets nobody attach. It goes again with the dump.
+#: The debugger reads the memory of a JVM that forbids attaching. If it was installed for the dump,
+#: it is removed with it.
 PACKAGE = Need.DEBUGGER
 SCRIPT = (Path(__file__).parent / "scripts" / "heap-dump.sh").read_text()
 _SETTING = "hardening_heap_dump"
@@ -28,23 +26,24 @@ def path(node: HardenedHost) -> str:
 
 
 def named(hosts: Mapping[str, HardenedHost], name: str) -> str:
-    """
-    The host, by the inventory's name, whose heap is asked for.
+    """Return the inventory name of the host whose heap is to be dumped.
 
-    :param name: its ``common_hostname``.
+    :param name: the host's ``common_hostname``.
     """
     for key, node in hosts.items():
         if node.hostname == name:
             return key
-    there = ", ".join(sorted(node.hostname for node in hosts.values()))
+    hostnames = ", ".join(sorted(node.hostname for node in hosts.values()))
     raise OperatorError(
         f"{_SETTING} is {name!r}, which is not a host of this cluster. A heap dump holds keys and "
-        f"messages in plaintext, so name one host for one run: --data {_SETTING}=HOST ({there})"
+        f"messages in plaintext, so name one host for one run: --data {_SETTING}=HOST ({hostnames})"
     )
 
 
 def check(node: HardenedHost, seen: Process) -> None:
-    """:raises OperatorError: when the dump cannot be made, or must not."""
+    """Raise `OperatorError` if a heap dump would be unencrypted, cannot be taken, or could fill the
+    volume.
+    """
     if seen.exposed:
         # The guard's message has the remedy.
         raise OperatorError(f"a heap dump would not be encrypted: {seen.exposed}")
@@ -57,7 +56,7 @@ def check(node: HardenedHost, seen: Process) -> None:
             "kernel.yama.ptrace_scope is 3, so not even root can read a process's memory before "
             "the next reboot: set hardening_ptrace_scope = 2, run deploys/site.py, reboot"
         )
-    # The process's image, and the heap in it once more as the dump.
+    # Space for the process's core image, and for the heap dump that is extracted from it.
     needed = 2 * seen.process_kib
     if seen.free_kib < needed:
         raise OperatorError(

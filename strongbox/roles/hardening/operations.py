@@ -1,4 +1,4 @@
-"""Keeps a host's memory off its disks, and a service's files to the service."""
+"""pyinfra operations for kernel hardening, file permissions, software manifests and heap dumps."""
 
 from __future__ import annotations
 
@@ -46,21 +46,27 @@ _DIE = 'die() { echo "$(uname -n): $1" >&2; exit 1; }; '
 
 
 def _planned(settings: HardeningSettings, seen: Kernel) -> Steps:
-    """What has to change; stops the run when something is refused."""
+    """Return the kernel hardening steps. Stop the run if the host has a problem that no step can
+    fix.
+    """
     if refused := plan.refusals(settings, seen, system().crash_kernel):
         raise refuse("\n    ".join(refused))
     return plan.steps(settings, seen, system().takes_cores)
 
 
 def refuse_kernel(settings: HardeningSettings) -> None:
-    """Called while the run is planned: for what no run can put right."""
+    """Stop the run during planning if the kernel has a problem that a deploy cannot fix, such as a
+    loaded crash kernel.
+    """
     if not settings.kernel_unprotected:
         _planned(settings, known(recall(kernel_question(settings)), "the kernel's settings"))
 
 
 @operation()
 def protected_memory(settings: HardeningSettings) -> Commands:
-    """Has the kernel write no memory to a disk, and let no process read another's."""
+    """Configure sysctls, swap and sleep so that memory reaches neither a disk nor another
+    process.
+    """
     seen = settled(
         kernel_question(settings),
         "the kernel's settings",
@@ -73,8 +79,8 @@ def protected_memory(settings: HardeningSettings) -> Commands:
     forget()
     commands = [*_commands(seen, steps)]
     if showing_changes():
-        for said, _ in commands:
-            host.log(said)
+        for description, _ in commands:
+            host.log(description)
         if steps.fstab and state.config.DIFF:
             commented = [f"{plan.COMMENT}{line}" for line in steps.fstab]
             show_diff("/etc/fstab", list(steps.fstab), commented)
@@ -83,7 +89,7 @@ def protected_memory(settings: HardeningSettings) -> Commands:
 
 
 def _commands(seen: Kernel, steps: Steps) -> Iterator[tuple[str, StringCommand]]:
-    """Each with what is said of it."""
+    """Yield a description and a shell command for each kernel hardening step."""
     for unit in steps.stop:
         # It may not be installed.
         stop = f"{{ systemctl stop --quiet {unit} 2>/dev/null || :; }}"
@@ -109,6 +115,7 @@ def _write_sysctl(key: str, value: str) -> StringCommand:
 
 
 def _comment_out() -> StringCommand:
+    """Return the command that comments out the swap entries in /etc/fstab."""
     line = "[[:space:]]*[^#[:space:]]+[[:space:]]+[^[:space:]]+[[:space:]]+swap([[:space:]].*)?$"
     return StringCommand(
         "new=$(mktemp /etc/fstab.strongbox-XXXXXX) && trap 'rm -f \"$new\"' EXIT && "
@@ -119,7 +126,11 @@ def _comment_out() -> StringCommand:
 
 
 def _swap_off(path: str) -> StringCommand:
-    """Looks again right before: without enough memory the kernel would end processes for it."""
+    """Return the command that turns off a swap area.
+
+    It checks the available memory again first, because the kernel would otherwise kill processes to
+    make room.
+    """
     return StringCommand(
         _DIE, "set --", QuoteString(path),
             "; path=$1; used=$(awk -v p=\"$path\" '$1 == p { print $4 }' /proc/swaps); free=$(awk "
@@ -132,37 +143,47 @@ def _swap_off(path: str) -> StringCommand:
 
 @operation()
 def private_files(node: HardenedHost) -> Commands:
-    """Gives the service all that lies in its folders, and takes from everyone else every right to
-    it; and lets nobody but root change the software."""
-    found = settled(files_question(node), "the modes of the service's files", bool)
-    if not found:
+    """Make the service the owner and only user of the files in its directories, and let only root
+    change the software.
+    """
+    paths = settled(files_question(node), "the modes of the service's files", bool)
+    if not paths:
         host.noop("file ownership and permissions are correct")
         return
     forget()
     if showing_changes():
-        for path in found:
+        for path in paths:
             is_software = path.startswith(f"{SOFTWARE}/") or path == SOFTWARE
-            right = "modify it" if is_software else "access it"
-            host.log(f"{path}: only {'root' if is_software else node.unit} may {right}")
+            action = "modify it" if is_software else "access it"
+            host.log(f"{path}: only {'root' if is_software else node.unit} may {action}")
     yield _take_back(node.unit, node.folders, node.state)
     yield _close_software(node.software)
 
 
 def _take_back(user: str, folders: Sequence[str], state_folder: str) -> StringCommand:
-    """The folders are the service's, so root follows no link there, and leaves modes to it."""
-    all_of_them = everywhere(folders, state_folder)
-    modes = StringCommand(f"wanted='{OPEN} -exec chmod u-s,g-rwxs,o-rwxt {{}} +';", all_of_them)
+    """Return the command that gives the service's files to its account and removes all access by
+    others.
+
+    The service controls these directories, so root follows no link in them, and chmod runs as the
+    service.
+    """
+    find_command = everywhere(folders, state_folder)
+    modes = StringCommand(f"wanted='{OPEN} -exec chmod u-s,g-rwxs,o-rwxt {{}} +';", find_command)
     return StringCommand(
-        f"cd /; wanted='{others(user)} -execdir chown -h {user}:{user} {{}} +';", all_of_them,
+        f"cd /; wanted='{others(user)} -execdir chown -h {user}:{user} {{}} +';", find_command,
         f"; setpriv --reuid={user} --regid={user} --clear-groups -- sh -c", QuoteString(modes),
-        f"; wanted='{loose(user)}'; left=$(", all_of_them, "| head -n 1);",
+        f"; wanted='{loose(user)}'; left=$(", find_command, "| head -n 1);",
         _DIE, '[ -z "$left" ] || die "$left is still accessible to other users: see lsattr"',
     )  # fmt: skip
 
 
 def _close_software(folders: Sequence[str]) -> StringCommand:
-    """What others could change may have been changed, so it is compared with what was installed. A
-    sticky bit, which gives nobody a right, has the next run compare it again."""
+    """Return the command that makes the software writable by root only, and compares it with its
+    manifest.
+
+    Files that others could write may have been modified. A sticky bit, which grants no access,
+    marks a directory until it has passed, so that the next run repeats an unfinished comparison.
+    """
     return StringCommand(
         f"wanted='{CHANGEABLE}'; [ -n \"$(find {SOFTWARE} $wanted 2>/dev/null)\" ] || exit 0;",
         f"wanted='{others('root')} -exec chown -h root:root {{}} +'; find {SOFTWARE} $wanted;",
@@ -192,13 +213,12 @@ def _record(folder: str) -> str:
 
 @operation()
 def recorded_software(folders: Sequence[str]) -> Commands:
-    """
-    Writes down what was installed, for a verification to compare with.
+    """Write a manifest of each installed software directory, for later integrity checks.
 
-    + folders: in `SOFTWARE`, each named by what is in it
+    + folders: directories in `SOFTWARE`, each named after its content
     """
-    seen = observed([record(folder) for folder in folders])
-    missing = [folder for folder in folders if seen[record(folder)].kind is Kind.ABSENT]
+    path_states = observed([record(folder) for folder in folders])
+    missing = [folder for folder in folders if path_states[record(folder)].kind is Kind.ABSENT]
     if not missing:
         host.noop("the software manifest exists")
         return
@@ -210,20 +230,19 @@ def recorded_software(folders: Sequence[str]) -> Commands:
 
 @operation()
 def heap_dump(node: HardenedHost, spared: Callable[[], None]) -> Commands:
-    """
-    Writes the service's Java heap to its encrypted volume, and has it removed after a time.
+    """Write the service's Java heap to its encrypted volume, and schedule the dump's deletion.
 
-    + spared: raises when the cluster cannot do without the service for a while
+    + spared: raises an error if pausing the service would harm the cluster's availability
     """
     folder = heap.folder(node)
-    seen = known(read(heap_question(node, folder)), "the state of the service")
-    if seen.dump:
+    dump_state = known(read(heap_question(node, folder)), "the state of the service")
+    if dump_state.dump:
         host.noop(
             f"there is a heap dump in {folder}, which is deleted automatically when it expires"
         )
         return
     try:
-        heap.check(node, seen)
+        heap.check(node, dump_state)
     except OperatorError as error:
         raise refuse(str(error)) from None
     if state.is_executing:
@@ -238,6 +257,6 @@ def heap_dump(node: HardenedHost, spared: Callable[[], None]) -> Commands:
     minutes = node.settings.heap_dump_minutes
     changing(f"write the heap of {node.unit} to {heap.path(node)}, for {minutes} minutes")
     manager, (debugger,) = system().manager, system().named([heap.PACKAGE])
-    words = [node.unit, node.root, heap.path(node), str(minutes), node.java]
-    words += [manager.install([debugger]), manager.remove(debugger)]
-    yield StringCommand("sh -c", QuoteString(heap.SCRIPT), "heap-dump", *shell_words(words))
+    arguments = [node.unit, node.root, heap.path(node), str(minutes), node.java]
+    arguments += [manager.install([debugger]), manager.remove(debugger)]
+    yield StringCommand("sh -c", QuoteString(heap.SCRIPT), "heap-dump", *shell_words(arguments))

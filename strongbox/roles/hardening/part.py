@@ -1,4 +1,4 @@
-"""What hardening adds to a host."""
+"""Declares the hardening role's files, probes and checks for a host."""
 
 from __future__ import annotations
 
@@ -32,7 +32,7 @@ TIME = Check(
     "The clock is synchronized with a declared time server",
     ("PCI 10.6.2", "SC-45(1)"),
 )
-# With the settings that each is about; the last one with all others.
+# Each check with the sysctls that it covers. The last one covers all the others.
 _SYSCTLS: dict[Check, tuple[str, ...]] = {
     Check(
         "host.core-pattern",
@@ -58,6 +58,8 @@ _SYSCTLS: dict[Check, tuple[str, ...]] = {
 
 
 class Hardening(Part):
+    """The hardening role on a host: its configuration files, probes, prechecks and checks."""
+
     checks = (SWAP, DUMPS, *_SYSCTLS, TIME)
 
     @cached_property
@@ -94,21 +96,25 @@ class Hardening(Part):
     @property
     def claims(self) -> Iterator[RoleClaim]:
         settings = self.here.node.hardening
-        asked = self.here.name, settings
-        yield RoleClaim(SWAP, partial(evidence.swapped, *asked), partial(evidence.swaps, *asked))
+        host_args = self.here.name, settings
+        yield RoleClaim(
+            SWAP, partial(evidence.swapped, *host_args), partial(evidence.swaps, *host_args)
+        )
         if servers := settings.time_servers:
-            elsewhere = partial(evidence.other_time, self.here.name, servers)
-            yield RoleClaim(TIME, elsewhere, partial(evidence.by_whom, self.here.name))
+            check_time = partial(evidence.other_time, self.here.name, servers)
+            yield RoleClaim(TIME, check_time, partial(evidence.by_whom, self.here.name))
         else:
             yield switched_off(TIME, "hardening_time_servers is not set")
         if settings.kernel_unprotected:  # see `roles.evidence.switches`
             return
-        seen = "units, kexec and systemd-coredump"
-        yield RoleClaim(DUMPS, partial(evidence.dumped, *asked), seen)
-        named = {key for keys in _SYSCTLS.values() for key in keys}
-        others = sorted(sysctl(settings).keys() - named)
+        coverage = "units, kexec and systemd-coredump"
+        yield RoleClaim(DUMPS, partial(evidence.dumped, *host_args), coverage)
+        covered_keys = {key for keys in _SYSCTLS.values() for key in keys}
+        others = sorted(sysctl(settings).keys() - covered_keys)
         for check, keys in _SYSCTLS.items():
-            about = *asked, keys or others
+            sysctl_args = *host_args, keys or others
             yield RoleClaim(
-                check, partial(evidence.other_values, *about), partial(evidence.values, *about)
+                check,
+                partial(evidence.other_values, *sysctl_args),
+                partial(evidence.values, *sysctl_args),
             )

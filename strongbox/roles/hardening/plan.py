@@ -1,6 +1,5 @@
-"""What keeps memory off the disks: from what a host's kernel does now to steps or a refusal.
-
-Pure: no pyinfra, no host.
+"""Plans the sysctl, swap and systemd changes that keep memory off the disks, or refuses the host.
+Pure.
 """
 
 from __future__ import annotations
@@ -14,7 +13,8 @@ from strongbox.roles.hardening.settings import HardeningSettings
 PTRACE_SCOPE = "kernel.yama.ptrace_scope"
 _MAP_COUNT = "vm.max_map_count"
 _OF_CORES = _CORE_PATTERN, _SUID_DUMPABLE = "kernel.core_pattern", "fs.suid_dumpable"
-#: More of them is as good. The kernel takes back no stricter scope before it boots again.
+#: Sysctls for which a higher value is acceptable. The kernel cannot lower ptrace_scope 3 before a
+#: reboot.
 AT_LEAST = (PTRACE_SCOPE, _MAP_COUNT)
 SWAP_TARGET = "swap.target"
 #: Each of them writes memory to a disk, or leads to one that does. A server needs none.
@@ -22,17 +22,17 @@ SLEEP_TARGETS = tuple(
     f"{name}.target"
     for name in ("sleep", "suspend", "hibernate", "hybrid-sleep", "suspend-then-hibernate")
 )
-#: Whatever is asked of a host's units.
+#: The systemd units whose mask state is probed.
 UNITS = (*SLEEP_TARGETS, SWAP_TARGET)
-#: The mark in front of a line of fstab that was put out of use.
+#: The prefix with which a swap entry in fstab is commented out.
 COMMENT = "# strongbox, as swap is off: "
-#: A kernel setting's value on a new host, which cannot tell before it has Python.
+#: The value of a sysctl on a new host, which cannot be probed until it has Python.
 UNKNOWN = "?"
 
 
 @dataclass(frozen=True)
 class Steps:
-    """What has to change, in this order; each part is empty when nothing has."""
+    """The changes that harden a host's kernel. A field is empty if it needs no change."""
 
     stop: Sequence[str] = ()
     sysctl: Mapping[str, str] = field(default_factory=dict)
@@ -47,7 +47,8 @@ class Steps:
 
 def sysctl(settings: HardeningSettings) -> dict[str, str]:
     return {
-        # A pipe, as the kernel would write a file even for a process that may have no core.
+        # A pipe, because the kernel could write a core file even for a process that may not dump
+        # core.
         _CORE_PATTERN: "|/bin/false",
         _SUID_DUMPABLE: "0",
         PTRACE_SCOPE: str(settings.ptrace_scope),
@@ -58,26 +59,26 @@ def sysctl(settings: HardeningSettings) -> dict[str, str]:
 def refusals(
     settings: HardeningSettings, seen: Kernel, crash_kernel: str = "kdump-tools"
 ) -> list[str]:
-    """What no step can put right, one message with its remedy for each.
+    """Return a message, with its remedy, for each kernel or swap problem that a deploy cannot fix.
 
-    :param crash_kernel: the unit that loads one.
+    :param crash_kernel: the systemd unit that loads the crash kernel.
     """
-    found = [_no_sysctl(key) for key in sysctl(settings) if key not in seen.sysctl]
+    problems = [_no_sysctl(key) for key in sysctl(settings) if key not in seen.sysctl]
     if seen.crash_kernel and not settings.kdump_allowed:
-        found.append(
+        problems.append(
             "a crash kernel is loaded (kdump), which writes all memory, including keys, to disk "
             f"after a panic: run systemctl disable --now {crash_kernel}, or set "
             "hardening_kdump_allowed = True when that disk is encrypted"
         )
     if settings.swap == "encrypted":
-        return found + _unencrypted(seen)
+        return problems + _unencrypted(seen)
     used = sum(swap.used_kib for swap in seen.swaps)
     if used > seen.available_kib:
-        found.append(
+        problems.append(
             f"{used >> 10} MiB of swap are in use and only {seen.available_kib >> 10} MiB of "
             "memory are free, so swap cannot be turned off: free some memory, or reboot"
         )
-    return found
+    return problems
 
 
 def _no_sysctl(key: str) -> str:
@@ -92,7 +93,10 @@ def _no_sysctl(key: str) -> str:
 
 
 def is_encrypted(swap: Swap, seen: Kernel) -> bool:
-    """With any other key than a random one, memory could be read after a boot."""
+    """Return whether a swap area is encrypted with a random key, or is only in memory (zram).
+
+    With a persistent key, its content could be read after a reboot.
+    """
     return swap.memory or (swap.uuid.startswith("CRYPT-PLAIN-") and swap.mapping in seen.random)
 
 
@@ -117,7 +121,7 @@ def _is_more(seen: str, least: str) -> bool:
 def other_values(
     settings: HardeningSettings, seen: Kernel, keys: Collection[str]
 ) -> dict[str, str]:
-    """Of these kernel settings, those that are to change, with what they become."""
+    """Return the desired value of each of the given sysctls that has to change."""
     return {
         key: value
         for key, value in sysctl(settings).items()
@@ -128,16 +132,16 @@ def other_values(
 
 
 def steps(settings: HardeningSettings, seen: Kernel, takes_cores: Collection[str] = ()) -> Steps:
-    """To be asked when nothing is refused.
+    """Return the changes that harden the kernel. Call this only if `refusals` found no problem.
 
-    :param takes_cores: units that would have the memory of crashed processes.
+    :param takes_cores: the systemd units that collect core dumps.
     """
     keep_swap = settings.swap == "encrypted"
     stop = tuple(unit for unit in takes_cores if unit not in seen.masked)
     masked = SLEEP_TARGETS if keep_swap else UNITS
     return Steps(
         stop=stop,
-        # As it stops, such a unit sets these to something else.
+        # Stopping such a unit resets these sysctls, so they are written again.
         sysctl={key: sysctl(settings)[key] for key in (_OF_CORES if stop else ())}
         | other_values(settings, seen, seen.sysctl),
         swap_off=() if keep_swap else [swap.path for swap in seen.swaps],

@@ -1,4 +1,4 @@
-"""Settings of what keeps a host's memory from reaching a disk, or another process."""
+"""Settings for host hardening: sysctls, swap, kdump, time servers and heap dumps."""
 
 from __future__ import annotations
 

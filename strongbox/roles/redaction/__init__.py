@@ -1,0 +1,3 @@
+"""Log redaction: masks secrets in the services' logs with a log4j layout, and checks log
+retention.
+"""

@@ -1,4 +1,6 @@
-"""The redactor on a host: after the software, whose log4j it extends, and before the services."""
+"""Deploy step that installs the log redactor: after the software, whose log4j it extends, and
+before the services.
+"""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""What a verification says of how far logs reach back."""
+"""Checks that a host's service logs cover the required retention period."""
 
 from __future__ import annotations
 
@@ -12,8 +12,8 @@ from strongbox.roles.redaction.settings import RedactionSettings
 
 
 def _seen(name: str, folder: str) -> dict[str, Log]:
-    asked = question(logs, folder, blank=dict[str, Log]())
-    return known(recall(asked, name), f"the age of the logs on {name}")
+    probe = question(logs, folder, blank=dict[str, Log]())
+    return known(recall(probe, name), f"the age of the logs on {name}")
 
 
 def _day(log: Log) -> datetime.date:
@@ -21,18 +21,24 @@ def _day(log: Log) -> datetime.date:
 
 
 def too_short(name: str, folder: str, settings: RedactionSettings) -> list[str]:
-    """Logs that began later than declared, though there were older lines. Only when as many files
-    are kept as may be, has one been removed."""
-    first = datetime.datetime.now(datetime.UTC).date() - datetime.timedelta(settings.log_days)
+    """Return one line for each log from which rotation has removed lines within
+    ``redaction_log_days``.
+
+    Lines can have been removed only if the log has its maximum number of rotated files.
+    """
+    required_start = datetime.datetime.now(datetime.UTC).date() - datetime.timedelta(
+        settings.log_days
+    )
     return [
-        f"{log} begins on {_day(item)}, and older lines were removed: it must cover "
+        f"{log} begins on {_day(history)}, and older lines were removed: it must cover "
         f"{settings.log_days} days, so raise redaction_log_files or redaction_log_file_mib"
-        for log, item in sorted(_seen(name, folder).items())
-        if item.closed >= settings.log_files and _day(item) > first
+        for log, history in sorted(_seen(name, folder).items())
+        if history.closed >= settings.log_files and _day(history) > required_start
     ]
 
 
 def reach(name: str, folder: str) -> Observed:
-    found = sorted(_seen(name, folder).items())
-    begin = ", ".join(f"{log} begins on {_day(item)}" for log, item in found)
-    return Observed(len(found), begin or "all logs are empty")
+    """Describe the date on which each of the host's logs begins."""
+    histories = sorted(_seen(name, folder).items())
+    summary = ", ".join(f"{log} begins on {_day(history)}" for log, history in histories)
+    return Observed(len(histories), summary or "all logs are empty")

@@ -1,7 +1,7 @@
-"""What lies on a host so that its services redact their logs: a folder named by its content, which
-has our other classes for Kafka too.
+"""Builds the sources and install command of the log redactor. Pure.
 
-Pure: no pyinfra, no host.
+The redactor is installed in a directory named after its content, which also holds strongbox's other
+Java classes for Kafka.
 """
 
 from __future__ import annotations
@@ -23,8 +23,8 @@ from strongbox.roles.redaction.rules import Rule, marked
 from strongbox.roles.redaction.settings import RedactionSettings
 
 BASE = "/opt/strongbox/classes"
-# The least level that each of these loggers, and those below it, may ever write, even when someone
-# raises it at run time. Below that they write whole requests or settings.
+# The most verbose level at which each of these loggers and its children may write, even if it is
+# changed at run time. More verbose levels log whole requests or settings.
 PINNED = {
     "kafka.request.logger": "WARN",
     "kafka.controller": "INFO",
@@ -37,7 +37,7 @@ PINNED = {
     "org.apache.zookeeper.client.ZKClientConfig": "WARN",
     "org.apache.zookeeper.common.ZKConfig": "WARN",
 }
-# By log4j's number, as Kafka 4 logs with the second and has renamed some.
+# By log4j major version: Kafka 4 uses log4j 2 and has renamed some loggers.
 _PINNED = {
     1: PINNED,
     2: {
@@ -51,12 +51,12 @@ _PINNED = {
 }
 
 _NAMES = {1: "log4j 1.2 or reload4j", 2: "log4j 2"}
-# By what `prove` finds the name of each appender in a log4j.properties.
+# The pattern with which the script `prove` finds each appender's name in log4j.properties.
 _APPENDER = {1: rb"log4j\.appender\.\([^.=: \t]*\)", 2: rb"appender\.\([^.=: \t]*\)\.type"}
 _HERE = Path(__file__).parent
 _KAFKA = Path(common.__file__).parent / "java"
 _SOURCES = "strongbox"
-# What workers of Kafka Connect have more: jars, and names that Kafka 4 has in place of others.
+# The additional jars of Kafka Connect workers, and the Java packages that Kafka 4 renamed.
 _OF_WORKERS = ("connect-", "*ws.rs-api-", "*servlet-api-", "jersey-", "jetty-")
 _SINCE_4 = {
     b"javax.ws.rs": b"jakarta.ws.rs",
@@ -64,8 +64,9 @@ _SINCE_4 = {
     b"org.eclipse.jetty.servlet": b"org.eclipse.jetty.ee10.servlet",
 }
 
-# The runtime's own compiler: no JDK is needed, and no jar from elsewhere. Only a JDK knows what
-# --release of an older Java has. The folder appears by one rename, so being there is being whole.
+# Uses the Java runtime's own compiler, so neither a JDK nor a downloaded jar is needed. Only a JDK
+# supports --release for an older Java. The directory appears by one rename, so if it exists, it is
+# complete.
 _INSTALL = """\
 set -eu; umask 022
 mkdir -p {base}; rm -rf {base}/.incoming.*
@@ -88,10 +89,11 @@ mv -T "$work" {target}"""
 
 @dataclass(frozen=True)
 class Redactor:
-    """Java sources with the rules in them, and scripts that start a service with the classes.
+    """The log redactor for a host: Java sources that contain the rules, and scripts that start a
+    service with them.
 
-    :param log4j: which one the service logs with, 1 (reload4j too) or 2.
-    :param worker: the host is one of Kafka Connect's, whose REST port needs classes too.
+    :param log4j: the service's log4j major version, 1 (including reload4j) or 2.
+    :param worker: the host is a Kafka Connect worker, whose REST port needs additional classes.
     """
 
     rules: tuple[Rule, ...]
@@ -100,7 +102,9 @@ class Redactor:
 
     @cached_property
     def digest(self) -> str:
-        """SHA-256 of all that decides what is masked."""
+        """The SHA-256 of the sources, scripts, rules and logger level limits that decide what is
+        masked.
+        """
         parts = [*self._files.values(), _java_rules(self.rules, self._pinned, "").encode()]
         return hashlib.sha256(b"\0".join(parts)).hexdigest()
 
@@ -117,21 +121,23 @@ class Redactor:
         return f"{BASE}/{self.digest[:16]}"
 
     def archive(self) -> bytes:
-        """A tar file of what is needed to make the folder."""
+        """Return a tar archive of the redactor's Java sources and scripts."""
         rules = _java_rules(self.rules, self._pinned, self.digest).encode()
-        made = io.BytesIO()
-        with tarfile.open(fileobj=made, mode="w") as tar:
+        buffer = io.BytesIO()
+        with tarfile.open(fileobj=buffer, mode="w") as tar:
             for name, content in {**self._files, f"{_SOURCES}/Rules.java": rules}.items():
                 entry = tarfile.TarInfo(name)
-                # What lies in no folder is a script.
+                # Top-level files are scripts, and must be executable.
                 entry.size, entry.mode = len(content), 0o644 if "/" in name else 0o755
                 tar.addfile(entry, io.BytesIO(content))
-        return made.getvalue()
+        return buffer.getvalue()
 
     def install_command(self, java: str, libs: str) -> str:
-        """Shell command, for root, that makes the folder of `archive`, in base64 on its stdin.
+        """Return the shell command, for root, that compiles and installs the redactor from
+        `archive`, in base64 on stdin.
 
-        The folder appears only once its classes were compiled and have shown that they redact.
+        The directory appears only after the classes have compiled and passed their redaction
+        self-test.
         """
         return _INSTALL.format(
             base=BASE,
@@ -143,8 +149,11 @@ class Redactor:
         )
 
     def log_of(self, unit: str, settings: RedactionSettings) -> RedactedLog:
-        made = RedactedLog if self.log4j == 1 else Log4j2
-        return made(
+        """Return the log4j configuration with which the service *unit* logs through this
+        redactor.
+        """
+        config_class = RedactedLog if self.log4j == 1 else Log4j2
+        return config_class(
             unit,
             self.directory,
             self.digest,
@@ -158,7 +167,7 @@ def _files(log4j: int) -> dict[str, bytes]:
     folders = (_HERE / "java" / name for name in (_SOURCES, f"log4j{log4j}"))
     sources = {path.name: path.read_bytes() for item in folders for path in item.glob("*.java")}
     scripts = sorted((_HERE / "scripts").glob("*.sh"))
-    # Kafka 3 logs with the first log4j, and Kafka 4 with the second.
+    # Kafka 3 uses log4j 1, and Kafka 4 uses log4j 2.
     kafka = [*_KAFKA.glob("kafka/*.java"), *_KAFKA.glob(f"kafka{2 + log4j}/*.java")]
     return {
         **{f"{_SOURCES}/{name}": sources[name] for name in sorted(sources)},
@@ -170,13 +179,13 @@ def _files(log4j: int) -> dict[str, bytes]:
 
 
 def _of_workers(log4j: int) -> dict[str, bytes]:
-    found = {}
+    sources = {}
     for path in sorted(_KAFKA.glob("connect/*.java")):
         content = path.read_bytes()
         for former, name in _SINCE_4.items() if log4j > 1 else ():
             content = content.replace(former, name)
-        found[f"connect/{path.name}"] = content
-    return found
+        sources[f"connect/{path.name}"] = content
+    return sources
 
 
 def _java_rules(rules: Sequence[Rule], pinned: Mapping[str, str], digest: str) -> str:
@@ -191,7 +200,7 @@ def _java_rules(rules: Sequence[Rule], pinned: Mapping[str, str], digest: str) -
         "SPARED": [(rule.name, example) for rule in rules for example in rule.spares],
         "PINNED": list(pinned.items()),
     }
-    # A text in JSON is one in Java too.
+    # A JSON string literal is a valid Java one too.
     lines = [
         f"    static final String[][] {name} = {{\n"
         + "".join(f"        {{{', '.join(map(json.dumps, row))}}},\n" for row in rows)

@@ -1,4 +1,4 @@
-"""Puts the redactor on a host, once it has been tried there."""
+"""pyinfra operation that compiles, tests and installs the log redactor on a host."""
 
 from __future__ import annotations
 
@@ -15,13 +15,14 @@ from strongbox.roles.redaction.files import Redactor
 
 @operation()
 def installed_redactor(redactor: Redactor, java: str, libs: str) -> Commands:
-    """
-    Compiles the redactor and tries its rules; when either fails, nothing is installed.
+    """Compile the log redactor on the host, test its rules and install it. If a step fails, nothing
+    is installed.
 
-    + libs: folder with the services' jars, log4j's among them
+    + libs: the directory with the services' jars, including log4j's
     """
     target = redactor.directory
-    # The folder appears by one rename after all was tried, so being there is being right.
+    # The directory appears by one rename after all tests have passed, so if it exists, it is
+    # correct.
     if observed([target])[target].kind is Kind.DIRECTORY:
         host.noop(f"{target} is installed")
         return

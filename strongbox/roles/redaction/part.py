@@ -1,4 +1,4 @@
-"""What logs add to a host: a claim about how far they reach back."""
+"""Declares the redaction role's check of log retention."""
 
 from __future__ import annotations
 
@@ -17,15 +17,19 @@ KEPT = Check(
 
 
 class Logs(Part):
+    """The redaction role on a host, which contributes the check of log retention."""
+
     checks = (KEPT,)
 
     @property
     def claims(self) -> Iterator[RoleClaim]:
         settings = self.here.node.redaction
         if settings.log_days:
-            asked = self.here.name, self.here.running.layout.logs
+            log_location = self.here.name, self.here.running.layout.logs
             yield RoleClaim(
-                KEPT, partial(evidence.too_short, *asked, settings), partial(evidence.reach, *asked)
+                KEPT,
+                partial(evidence.too_short, *log_location, settings),
+                partial(evidence.reach, *log_location),
             )
         else:
             yield switched_off(KEPT, "redaction_log_days is not set")

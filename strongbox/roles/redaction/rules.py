@@ -1,7 +1,7 @@
-"""Redaction rules: read from YAML, compiled, and tried against their own examples.
+"""Loads log redaction rules from YAML, and tests each against its own examples. Pure.
 
-Pure: no pyinfra, no host. The hosts' Java tries the same examples again, before any log is written
-by these rules and at each start of a process that writes one.
+On the hosts, Java tests the same examples again: before any log is written with these rules, and at
+each start of a process that writes one.
 """
 
 from __future__ import annotations
@@ -23,9 +23,9 @@ MASK = "********"
 DEFAULT = Path(__file__).parent / "rules.yaml"
 
 _SECRET = re.compile("«(.*?)»", re.DOTALL)
-# A shorter one would be found by chance in what surrounds it.
+# A shorter secret could occur by chance in the surrounding text.
 _LEAST_SECRET = 4
-# A rule that finds something in one of these would mask the log itself.
+# A rule that matches one of these ordinary lines would mask normal log output.
 _ORDINARY = (
     "[2026-01-31 23:59:59,999] INFO [KafkaServer id=1] started (kafka.server.KafkaServer)",
     "[2026-02-01 00:00:00,000] WARN Shutdown completed (org.apache.zookeeper.ZooKeeper)",
@@ -33,15 +33,16 @@ _ORDINARY = (
 
 
 class RuleError(ValueError):
-    """Rules that cannot be used; the message has one line for each problem."""
+    """The redaction rules are invalid. The message has one line for each problem."""
 
 
 class Rule(BaseModel):
-    """What *pattern* finds is masked, except its first group.
+    r"""A log redaction rule: each match of *pattern* is masked, except for its first group.
 
-    :param pattern: in the syntax that Python and Java share; ``\\w`` and its kind mean ASCII.
-    :param hides: texts in which « and » stand around what must not survive.
-    :param spares: texts that must stay as they are.
+    :param pattern: a regular expression in the syntax that Python and Java share; classes such as
+        ``\w`` match ASCII only.
+    :param hides: test examples in which « and » enclose the secrets that must be masked.
+    :param spares: test examples that must stay unchanged.
     """
 
     model_config = ConfigDict(extra="forbid", frozen=True)
@@ -61,7 +62,9 @@ class Rule(BaseModel):
         return self._compiled.sub(lambda found: (found[1] or "") + MASK, text)
 
     def problem(self) -> str:
-        """Why this rule cannot be used; empty when it can."""
+        """Test the rule against its examples and ordinary log lines. Return why it is invalid, or
+        an empty string.
+        """
         if not self.hides or not self.spares:
             return "needs at least one test example in 'hides' and one in 'spares'"
         try:
@@ -93,19 +96,22 @@ class Rule(BaseModel):
 
 
 def marked(example: str) -> tuple[str, list[str]]:
-    """The text of an example without its marks, and what stands between them."""
+    """Return a test example without its « » marks, and the secrets that they enclose."""
     return _SECRET.sub(r"\1", example), _SECRET.findall(example)
 
 
 def redact(text: str, rules: Iterable[Rule]) -> str:
-    """What the redactor on the hosts makes of the text."""
+    """Return the text with all rules applied, as the redactor on the hosts would write it."""
     for rule in rules:
         text = rule.mask(text)
     return text
 
 
 def load(more: Path | None = None) -> tuple[Rule, ...]:
-    """The default rules, followed by those in the file *more*."""
+    """Return the default redaction rules, followed by those in the YAML file *more*.
+
+    :raises RuleError: if a file or a rule is invalid.
+    """
     rules = [*_read(DEFAULT), *(_read(more) if more else ())]
     problems = [f"rule {rule.name!r} {problem}" for rule in rules if (problem := rule.problem())]
     counts = Counter(rule.name for rule in rules).items()
@@ -128,9 +134,9 @@ def _read(path: Path) -> list[Rule]:
             "log-redaction`)"
         ) from None
     except (yaml.YAMLError, ValueError) as error:
-        said = " ".join(str(error).split()).replace('in "<unicode string>",', "at")
+        message = " ".join(str(error).split()).replace('in "<unicode string>",', "at")
         raise RuleError(
-            f"{path}: {said}: correct the YAML (see `strongbox help log-redaction`)"
+            f"{path}: {message}: correct the YAML (see `strongbox help log-redaction`)"
         ) from None
     try:
         return TypeAdapter(list[Rule]).validate_python(content)
@@ -140,7 +146,9 @@ def _read(path: Path) -> list[Rule]:
 
 
 def _described(problem: ErrorDetails, content: Any) -> str:
-    """What pydantic says of a part of *content*, with the name of the rule that it is in."""
+    """Return a pydantic validation error as one line, with the name of the rule in *content* that
+    caused it.
+    """
     if not problem["loc"]:
         return "must be a list of rules (see `strongbox help log-redaction`)"
     number, *part = problem["loc"]

@@ -1,4 +1,4 @@
-"""Settings of the logs: more rules, and how much is kept."""
+"""Settings for service logs: additional redaction rules, rotation and retention."""
 
 from __future__ import annotations
 

@@ -1,7 +1,7 @@
-"""The keys of a LUKS volume, for the inventory and for ``volumes_rotate=due``. Pure.
+"""Lists the keys of a LUKS volume for the key inventory and for ``volumes_rotate=due``. Pure.
 
-Their dates are kept with the pin, not in the header: whoever can write to the disk cannot make a
-key look new, and headers keep their format.
+Creation dates are stored with the pin on the root disk, not in the LUKS header: write access to the
+data disk cannot make a key look new, and the header format stays unchanged.
 """
 
 from __future__ import annotations
@@ -40,7 +40,10 @@ _RECOVERY_BITS = 256
 
 
 def luks_keys(volume: VolumeKeys, header: Header) -> Iterator[Key]:
-    """:raises CouldNotLook: if the header is missing or not authentic."""
+    """Yield an inventory entry for the volume key and for the key of each keyslot.
+
+    :raises CouldNotLook: if the header is missing or not authentic.
+    """
     pin = _authentic_pin(volume, header)
     yield Key(
         id=short_id("volume", pin.volume_key),
@@ -73,6 +76,7 @@ def luks_keys(volume: VolumeKeys, header: Header) -> Iterator[Key]:
 
 
 def backup_key(volume: VolumeKeys) -> Key:
+    """Return the inventory entry for the key that encrypts the volume's header backup."""
     return Key(
         id=short_id("backup", volume.uuid),
         name=f"header backup key of {volume.volume}",
@@ -87,7 +91,7 @@ def backup_key(volume: VolumeKeys) -> Key:
 def due_purposes(
     volume: VolumeKeys, header: Header, periods: Cryptoperiods, today: datetime.date
 ) -> frozenset[Purpose]:
-    """Return which of the volume's keyslot keys are due for rotation."""
+    """Return which of the volume's keyslot keys (machine, recovery) are due for rotation."""
     try:
         pin = _authentic_pin(volume, header)
         current = filter(None, map(header.keys.current, Purpose))
@@ -99,6 +103,11 @@ def due_purposes(
 
 
 def _authentic_pin(volume: VolumeKeys, header: Header) -> Pin:
+    """Authenticate the LUKS header and return its pin. An unpinned header gets a pin computed from
+    itself.
+
+    :raises CouldNotLook: if the header is missing or not authentic.
+    """
     unlisted = f"the keys of volume {volume.volume!r} cannot be listed"
     if header.newest is None or header.newest.uuid != volume.uuid:
         raise CouldNotLook(f"{unlisted}: {volume.device} does not have its LUKS header")
@@ -110,6 +119,7 @@ def _authentic_pin(volume: VolumeKeys, header: Header) -> Pin:
 
 
 def _keyslot_key(volume: VolumeKeys, header: Header, pin: Pin, token: Token) -> Key:
+    """Return the inventory entry for the machine key or recovery key of a LUKS token."""
     entry, kind = pin.entry(token.purpose, token.epoch), _KINDS[token.purpose]
     assert entry is not None and token.slot is not None
     # A new disk starts again at epoch 1, but continues the epochs of the recovery keys.
@@ -142,6 +152,9 @@ def _date(pin: Pin, identity: str) -> datetime.date | None:
 
 
 def boot_credential(service: KeyService) -> Key:
+    """Return the inventory entry for the credential with which the host logs in to the key service
+    at boot.
+    """
     return Key(
         id=short_id("boot", service.host),
         name="host credential",

@@ -1,4 +1,4 @@
-"""A host's volumes: set up before anything is kept on them, opened again after a reboot."""
+"""Deploy steps that set up a host's encrypted volumes, and unlock them after a reboot."""
 
 from __future__ import annotations
 
@@ -11,10 +11,11 @@ from strongbox.roles.volumes.operations import mounted_volumes, refuse_while_loc
 
 
 def provision(volumes: VolumesHost, hosts: Mapping[str, VolumesHost]) -> None:
-    """Called when packages are installed and before any folder is made on the volumes.
+    """Encrypt, open and mount the host's volumes, and install the start guard.
 
-    Stops while a volume of any host that was set up before is closed: other roles would take what
-    they cannot see for lost.
+    Call this after packages are installed and before any directory is created on the volumes. It
+    stops the run if an existing volume of any host is closed: other roles would treat its data as
+    lost.
     """
     refuse_while_locked(hosts)
     if volumes.settings.unencrypted:
@@ -24,6 +25,7 @@ def provision(volumes: VolumesHost, hosts: Mapping[str, VolumesHost]) -> None:
 
 
 def unlock(volumes: VolumesHost) -> None:
+    """Open and mount the host's existing volumes. Nothing is formatted."""
     if volumes.settings.unencrypted:
         return
     mounted_volumes(name="Volumes: open and mount", volumes=volumes, set_up=False)

@@ -16,13 +16,13 @@ from strongbox.roles.volumes.luks2 import Header
 def check_keys(name: str, host: VolumesHost) -> Judgement:
     """Compare each LUKS header and its key backups with the declaration. Unwraps no key."""
     headers = observe(name, host)
-    wrong = [
+    findings = [
         f"volume {volume.volume!r}: {line}"
         for volume, header in headers.items()
         for line in (*header_deviations(volume, header, host), *outdated(volume, header, host))
     ]
     names = ", ".join(volume.volume for volume in headers)
-    return Judgement(wrong, Observed(len(headers), f"LUKS headers and key backups of {names}"))
+    return Judgement(findings, Observed(len(headers), f"LUKS headers and key backups of {names}"))
 
 
 def outdated(volume: VolumeKeys, header: Header, host: VolumesHost) -> list[str]:
@@ -31,19 +31,19 @@ def outdated(volume: VolumeKeys, header: Header, host: VolumesHost) -> list[str]
         tokens = keys_seen(volume, header, host.records).tokens
     except ERRORS:
         return []  # `header_deviations` reports it
-    found, custody = [], host.custody()
+    findings, custody = [], host.custody()
     if not all(custody.is_current(token.wrapped) for token in tokens if token.wrapped):
-        found.append(
+        findings.append(
             "its machine key is not wrapped for the declared recipients or key, so former ones "
             "can still unwrap it: run deploys/rotate_volume_keys.py"
         )
     if not host.records.is_current(volume.context("")):
-        found.append(
+        findings.append(
             "its key backups are not wrapped for the declared recipients or key: run `strongbox "
             "custody rewrap`, or after removing a recipient, deploys/rotate_volume_keys.py --data "
             "volumes_rotate=all"
         )
-    return found
+    return findings
 
 
 def ebs_volumes(host: VolumesHost) -> list[str]:
@@ -53,8 +53,8 @@ def ebs_volumes(host: VolumesHost) -> list[str]:
 
 def recorded_ebs_keys(name: str, host: VolumesHost) -> dict[str, str]:
     """Return the KMS key that deploys/ebs.py recorded for each volume; empty if it has none."""
-    asked = question(lines, str(VERIFIED), blank=list[str]())
-    record = known(recall(asked, name), f"{VERIFIED} on {name}")
+    probe = question(lines, str(VERIFIED), blank=list[str]())
+    record = known(recall(probe, name), f"{VERIFIED} on {name}")
     recorded = dict(line.partition(" ")[::2] for line in record)
     return {volume: recorded.get(volume, "") for volume in ebs_volumes(host)}
 
@@ -62,12 +62,12 @@ def recorded_ebs_keys(name: str, host: VolumesHost) -> dict[str, str]:
 def check_ebs_keys(name: str, host: VolumesHost, kms_key: str) -> Judgement:
     """Compare the KMS keys that deploys/ebs.py recorded on the host with ``ebs_kms_key``."""
     keys = recorded_ebs_keys(name, host)
-    wrong = [
+    findings = [
         f"{volume} is encrypted with {key}, not with ebs_kms_key: run deploys/ebs_reencrypt.py"
         if key
         else f"{volume} is not verified as encrypted: run deploys/ebs.py"
         for volume, key in keys.items()
         if not key or kms_key not in ("", key)
     ]
-    seen = ", ".join(f"{volume} under {key}" for volume, key in keys.items())
-    return Judgement(wrong, Observed(len(keys), seen))
+    summary = ", ".join(f"{volume} under {key}" for volume, key in keys.items())
+    return Judgement(findings, Observed(len(keys), summary))

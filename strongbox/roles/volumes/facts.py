@@ -1,4 +1,4 @@
-"""What a host is asked of its declared volumes."""
+"""Builds the probe that reports the state of a host's declared volumes."""
 
 from __future__ import annotations
 
@@ -9,6 +9,8 @@ from strongbox.roles.volumes.host.look import volumes
 
 
 def volumes_question(of: VolumesHost) -> Question[Looked]:
-    """The devices, their content and use, the open mappings, the mount points."""
-    asked = [(item.name, item.settings.device, item.mapping, item.mount) for item in of.wanted]
-    return question(volumes, asked, blank=Looked({}, blind=True))
+    """Return the probe for each volume's device, its content and use, its open mapping and its
+    mount point.
+    """
+    targets = [(item.name, item.settings.device, item.mapping, item.mount) for item in of.wanted]
+    return question(volumes, targets, blank=Looked({}, blind=True))

@@ -1,6 +1,5 @@
-"""What the volumes leave on a host's root disk: the start guard, and lines in fstab and crypttab.
-
-Pure: no pyinfra, no host.
+"""Describes a host's volumes, and renders their start guard and fstab and crypttab
+entries. Pure.
 """
 
 from __future__ import annotations
@@ -25,10 +24,11 @@ GUARD = "/usr/local/libexec/strongbox/guard"
 
 @dataclass(frozen=True)
 class VolumeKeys:
-    """A LUKS volume whose keys are taken care of.
+    """Identifies one LUKS volume for key management: its cluster, host, name and device.
 
-    :param host: its hostname, as in the UUID of the header and the context of the keys.
-    :param confirmed: the operator accepts its header in this run, even if that is not authentic.
+    :param host: the hostname, as used in the header's UUID and in the keys' encryption context.
+    :param confirmed: the operator accepts the volume's header in this run, even if it is not
+        authentic.
     """
 
     cluster: str
@@ -43,22 +43,25 @@ class VolumeKeys:
 
     @property
     def name(self) -> str:
-        """As confirmations name it."""
+        """The volume's name in messages and confirmation settings: ``HOST/VOLUME``."""
         return f"{self.host}/{self.volume}"
 
     def context(self, purpose: str) -> KeyContext:
+        """Return the encryption context that binds a wrapped key to this volume and to
+        *purpose*.
+        """
         return KeyContext(self.cluster, self.host, self.volume, purpose)
 
 
 @dataclass(frozen=True)
 class VolumesHost:
-    """All that decides about a host's volumes.
+    """All inputs of the volumes role for one host.
 
-    :param custody: makes the custody, the same for all hosts of a run, which is asked only while
-        something is formatted or opened, or keys are changed.
-    :param ours: see `known_volumes`.
-    :param unit: name of the service that keeps its data on the volumes, such as ``kafka``.
-    :param records_dir: folder on the operator's machine with recovery keys and header backups.
+    :param custody: returns the custody (key management) backend, which all hosts of a run share. It
+        is contacted only to format or open a volume, or to change keys.
+    :param ours: a description of each volume of the cluster, by LUKS UUID; see `known_volumes`.
+    :param unit: name of the service that stores its data on the volumes, such as ``kafka``.
+    :param records_dir: directory on the operator's machine with recovery keys and header backups.
     """
 
     cluster: str
@@ -73,11 +76,12 @@ class VolumesHost:
 
     @property
     def records(self) -> Records:
+        """The store of recovery keys and header backups on the operator's machine."""
         return Records(self.records_dir, self.custody())
 
     @property
     def volumes(self) -> list[VolumeKeys]:
-        """Those with LUKS; none on a host without encryption of its own."""
+        """The host's LUKS volumes, sorted by name. Volumes that only EBS encrypts are left out."""
         confirmed = self.settings.header_confirm
         return [
             VolumeKeys(
@@ -97,7 +101,10 @@ class VolumesHost:
 
 
 def known_volumes(cluster: str, hosts: Mapping[str, VolumesSettings]) -> dict[str, str]:
-    """LUKS UUID -> words, for every volume of the cluster; by the hosts' ``common_hostname``."""
+    """Return a description of each volume of the cluster, by LUKS UUID.
+
+    :param hosts: each host's settings, by ``common_hostname``.
+    """
     return {
         luks_uuid(cluster, hostname, name): f"volume {name!r} of {hostname}"
         for hostname, settings in hosts.items()
@@ -106,12 +113,14 @@ def known_volumes(cluster: str, hosts: Mapping[str, VolumesSettings]) -> dict[st
 
 
 def wanted(host: VolumesHost) -> list[ManagedDirectory | ManagedFile]:
-    """The start guard, and the list of volumes that it goes by."""
+    """Return the start guard script, the list of volumes that it checks, and their directories."""
     declared = "# Written by strongbox: KIND MOUNT-POINT MAPPING-OR-EBS-VOLUME\n"
-    for item in host.wanted:
-        kind, name = ("luks", item.mapping) if item.is_luks else ("ebs", item.settings.ebs_volume)
-        declared += f"{kind} {item.mount} {name}\n"
-    declared += "".join(f"pinned {item.mapping}\n" for item in host.wanted if item.is_luks)
+    for volume in host.wanted:
+        kind, name = (
+            ("luks", volume.mapping) if volume.is_luks else ("ebs", volume.settings.ebs_volume)
+        )
+        declared += f"{kind} {volume.mount} {name}\n"
+    declared += "".join(f"pinned {volume.mapping}\n" for volume in host.wanted if volume.is_luks)
     return [
         ManagedDirectory("/usr/local/libexec", "root", "root", "755"),
         ManagedDirectory("/usr/local/libexec/strongbox", "root", "root", "755"),
@@ -122,55 +131,57 @@ def wanted(host: VolumesHost) -> list[ManagedDirectory | ManagedFile]:
 
 
 def crypttab(host: VolumesHost, rotational: Mapping[str, bool]) -> list[str]:
-    """Lines for the volumes that the host opens by itself; none when the operator opens them.
+    """Return the crypttab lines for the volumes that the host unlocks at boot; none if the operator
+    unlocks them.
 
-    They name the declared device: a forgotten replica of a disk has the same UUID.
-    ``x-initrd.attach`` has systemd close a volume after everything else has ended. It would
-    otherwise wait for one that it did not open itself, as after the run that set it up, and the
-    host would never go down.
+    They name the declared device, not the UUID, which a forgotten copy of the disk would share.
+    ``x-initrd.attach`` makes systemd close a volume after everything else has stopped. Without it,
+    systemd waits for a volume that it did not open itself (as after the first setup), and the
+    shutdown hangs.
 
-    :param rotational: by the volume's name, whether the disk spins.
+    :param rotational: whether each volume is on a spinning disk, by volume name.
     """
     if host.settings.unlock != "boot":
         return []
     lines = []
-    for item in host.wanted:
-        if item.is_luks:
-            flags = plan.flags(item.settings, rotational[item.name])
+    for volume in host.wanted:
+        if volume.is_luks:
+            flags = plan.flags(volume.settings, rotational[volume.name])
             options = ",".join(("luks,_netdev,nofail,headless=true,x-initrd.attach", *flags))
-            lines.append(f"{item.mapping} {item.settings.device} {KEY_SOCKET} {options}")
+            lines.append(f"{volume.mapping} {volume.settings.device} {KEY_SOCKET} {options}")
     return lines
 
 
 def fstab(host: VolumesHost) -> list[str]:
-    """Lines for the volumes that are mounted at boot.
+    """Return the fstab lines for the volumes that are mounted at boot.
 
-    Those that the operator opens have none, not even a ``noauto`` one: a unit with a folder on
-    them would pull it in at boot, and fail when the device does not come within 90 s.
+    Volumes that the operator unlocks get no line, not even with ``noauto``: a unit with a directory
+    on one would pull the mount in at boot, and fail when the device does not appear within 90 s.
     """
     lines = []
-    for item in host.wanted:
+    for volume in host.wanted:
         options = ",".join(sorted(MOUNT_OPTIONS))
-        if not item.is_luks:
-            source = f"UUID={item.uuid}"
+        if not volume.is_luks:
+            source = f"UUID={volume.uuid}"
         elif host.settings.unlock == "boot":
-            source, options = f"/dev/mapper/{item.mapping}", f"{options},_netdev"
+            source, options = f"/dev/mapper/{volume.mapping}", f"{options},_netdev"
         else:
             continue
         lines.append(
-            f"{source} {item.mount} {item.settings.filesystem} "
+            f"{source} {volume.mount} {volume.settings.filesystem} "
             f"{options},nofail,x-systemd.device-timeout=infinity 0 0"
         )
     return lines
 
 
 def guard(host: VolumesHost, folders: Sequence[str]) -> tuple[tuple[str, ...], str]:
-    """Mount points without which a systemd unit must not start, and the command that refuses its
-    start (``ExecStartPre=+``), for a unit that writes to these folders.
+    """Return the mount points that a systemd unit needs to write to *folders*, and its start guard
+    command.
 
-    The unit says ``RequiresMountsFor=`` and ``ConditionPathIsMountPoint=`` of the mount points:
-    volumes that are mounted at boot are waited for; without those that the operator opens the
-    unit stays quietly inactive until deploys/unlock.py starts it.
+    The command (``ExecStartPre=+``) refuses the start unless the folders are encrypted. The unit
+    lists the mount points in ``RequiresMountsFor=`` and ``ConditionPathIsMountPoint=``, so it waits
+    for volumes that are mounted at boot. If the operator unlocks them, the unit stays inactive
+    until deploys/unlock.py starts it.
     """
     if host.settings.unencrypted:
         return (), ""
@@ -185,6 +196,6 @@ def guard(host: VolumesHost, folders: Sequence[str]) -> tuple[tuple[str, ...], s
 def packages(settings: VolumesSettings) -> tuple[str, ...]:
     volumes = settings.layout.values()
     has_luks = any(item.encryption == "luks" for item in volumes)
-    found = [Need.CRYPTSETUP, Need.DMSETUP] if has_luks else []
-    found += [Need.XFS] if any(item.filesystem == "xfs" for item in volumes) else []
-    return tuple(found)
+    needs = [Need.CRYPTSETUP, Need.DMSETUP] if has_luks else []
+    needs += [Need.XFS] if any(item.filesystem == "xfs" for item in volumes) else []
+    return tuple(needs)

@@ -1,8 +1,8 @@
-"""Reads a LUKS2 header without cryptsetup, which repairs a damaged one when it is only asked.
+"""Parses a LUKS2 header without cryptsetup, which would repair a damaged one on reading it. Pure.
 
-Format: "LUKS2 On-Disk Format Specification" 1.1, sections 2 and 3: two copies of a binary header
-(4096 bytes, big endian) with a JSON area behind it; the second copy lies
-where the first ends: at 16 KiB with cryptsetup's defaults, so on all volumes of ours. Pure.
+Format: "LUKS2 On-Disk Format Specification" 1.1, sections 2 and 3. There are two copies of a binary
+header (4096 bytes, big endian), each followed by a JSON area. The second copy starts where the
+first ends: at 16 KiB with cryptsetup's defaults, and so on all strongbox volumes.
 """
 
 from __future__ import annotations
@@ -17,7 +17,7 @@ from typing import Any
 from strongbox.roles.volumes.token import KeysSeen, seen
 
 HEADER = 4096
-#: Of one copy, as cryptsetup makes it, and as others may have asked for it.
+#: The size of one header copy: cryptsetup's default, and all sizes that LUKS2 allows.
 AREA = 16384
 AREAS = [AREA << doubled for doubled in range(9)]
 _MAGIC = (b"LUKS\xba\xbe", b"SKUL\xba\xbe")
@@ -29,10 +29,10 @@ _UUID1_AT = 168  # in a LUKS1 header, 40 bytes
 
 @dataclass(frozen=True)
 class Luks:
-    """What the header of a device says.
+    """The UUID, label, keys and damage of a device's LUKS header.
 
-    :param torn: which copy is not whole, ``first`` or ``second``; cryptsetup uses the other.
-    :param damaged: why nothing in the header can be relied on.
+    :param torn: which copy is damaged, ``first`` or ``second``; cryptsetup uses the other.
+    :param damaged: why the whole header is unreliable; empty if it is usable.
     """
 
     uuid: str
@@ -43,12 +43,15 @@ class Luks:
 
 
 def read(head: bytes) -> Luks:
-    """From the beginning of a device on which blkid found LUKS: two of `AREA`, or of `AREAS`."""
+    """Parse the first bytes of a device on which blkid found LUKS.
+
+    :param head: twice `AREA` bytes, or twice the largest of `AREAS` to try every header size.
+    """
     if head[:6] == _MAGIC[0] and head[6:8] == b"\x00\x01":
         return Luks(_text(head[_UUID1_AT : _UUID1_AT + 40]))
     sizes = AREAS if len(head) > 2 * AREA else [AREA]
-    found = (copies_of(head, size) for size in sizes)
-    copies = next((copies for copies in found if copies.newest), Header())
+    candidates = (copies_of(head, size) for size in sizes)
+    copies = next((copies for copies in candidates if copies.newest), Header())
     first, second, newest = copies.first, copies.second, copies.newest
     if newest is None:
         return Luks("", damaged="both copies of the LUKS2 header are damaged")
@@ -60,7 +63,7 @@ def read(head: bytes) -> Luks:
 
 @dataclass(frozen=True)
 class Copy:
-    """One copy of the header that is whole."""
+    """One intact copy of a LUKS2 header."""
 
     sequence: int
     uuid: str
@@ -70,9 +73,14 @@ class Copy:
 
 @dataclass(frozen=True)
 class Header:
-    """
-    :param first: None when that copy is damaged.
-    :param claimed: UUIDs that copies name, damaged ones too.
+    """Both copies of a device's LUKS2 header, with the host state that is needed to authenticate
+    them.
+
+    :param there: whether the device exists.
+    :param first: None if that copy is damaged; likewise ``second``.
+    :param claimed: the UUIDs in the copies, including damaged ones.
+    :param digest: SHA-256 of both copies.
+    :param image: SHA-256 of the header as a backup would have it, with its key material.
     :param pins: the host's pins, by UUID; see `roles.volumes.pin`.
     :param declared: the lines of the host's list of volumes.
     """
@@ -91,19 +99,22 @@ class Header:
 
     @property
     def newest(self) -> Copy | None:
-        """The copy that cryptsetup goes by."""
+        """The intact header copy with the highest sequence number, which cryptsetup uses."""
         whole = [copy for copy in (self.first, self.second) if copy is not None]
         return max(whole, key=lambda copy: copy.sequence, default=None)
 
     @property
     def whole(self) -> bool:
-        """Both copies are, and they are the same."""
+        """Whether both header copies are intact and identical."""
         return self.first is not None and self.first == self.second
 
     @property
     def repaired(self) -> Header:
-        """As cryptsetup will leave it, which writes a damaged copy from the whole one, with a salt
-        that nobody knows yet."""
+        """The header as it will be once cryptsetup has rewritten the damaged copy from the intact
+        one.
+
+        Its digest is a placeholder, because the new copy gets a random salt.
+        """
         if self.newest is None:
             return self
         claimed = frozenset({self.newest.uuid})
@@ -113,17 +124,19 @@ class Header:
 
     @property
     def metadata(self) -> Mapping[str, Any]:
-        """Of the newest copy, empty when both are damaged."""
+        """The JSON metadata of the newest header copy; empty if both are damaged."""
         return self.newest.metadata if self.newest else {}
 
     @property
     def keys(self) -> KeysSeen:
-        """What the header has, without what the records have."""
+        """The keyslots and tokens in the header, without the state of the key backups."""
         return seen(self.metadata, self.image)
 
     @property
     def requirements(self) -> tuple[str, ...]:
-        """Such as ``online-reencrypt-v2`` while the volume gets a new volume key."""
+        """The header's mandatory LUKS2 requirements, such as ``online-reencrypt-v2`` during a
+        re-encryption.
+        """
         return requirements(self.metadata)
 
 
@@ -132,12 +145,14 @@ def requirements(metadata: Mapping[str, Any]) -> tuple[str, ...]:
 
 
 def copies_of(head: bytes, size: int = AREA) -> Header:
-    """With both copies alone, as far as they are whole."""
+    """Return a `Header` with only its two copies filled in. A damaged copy is None."""
     return Header(first=copy_of(head[:size], 0), second=copy_of(head[size : 2 * size], 1))
 
 
 def copy_of(area: bytes, number: int) -> Copy | None:
-    """The first (0) or second (1) copy when it is whole: with a checksum that is right."""
+    """Parse the first (0) or second (1) header copy. Return None if its format or checksum is
+    wrong.
+    """
     if len(area) < AREA or area[:6] != _MAGIC[number]:
         return None
     values = _BINARY.unpack_from(area)
@@ -157,37 +172,45 @@ def copy_of(area: bytes, number: int) -> Copy | None:
 
 
 def _parsed(text: str) -> Any:
-    """Rejects JSON that cryptsetup would read differently: its parser ends a string at a NUL."""
+    """Parse JSON, rejecting what cryptsetup would read differently: duplicate keys, and a NUL in a
+    string.
+    """
 
-    def unique(pairs: list[tuple[str, Any]]) -> dict[str, Any]:
+    def reject_duplicate_keys(pairs: list[tuple[str, Any]]) -> dict[str, Any]:
         if len(dict(pairs)) < len(pairs):
             raise ValueError("a key occurs twice")
         return dict(pairs)
 
     if "\\u0000" in text.replace("\\\\", ""):
         raise ValueError("a string has a NUL")
-    return json.loads(text, object_pairs_hook=unique)
+    return json.loads(text, object_pairs_hook=reject_duplicate_keys)
 
 
 def key_areas(metadata: Mapping[str, Any]) -> list[tuple[int, int]]:
-    """Returns offset and size of all that a backup has, in order. The last one is empty and marks
-    the end. A damaged header can say anything, and has no keyslots here."""
+    """Return the offset and size of each region that a header backup contains, in order.
+
+    The last region is empty and marks the end. Malformed metadata is treated as having no keyslots.
+    """
     try:
         areas = [item["area"] for item in metadata["keyslots"].values()]
-        kept = [(int(it["offset"]), int(it["size"])) for it in areas if it["type"] == "raw"]
-        room = int(metadata["config"]["keyslots_size"])
+        keyslot_areas = [
+            (int(area["offset"]), int(area["size"])) for area in areas if area["type"] == "raw"
+        ]
+        keyslots_size = int(metadata["config"]["keyslots_size"])
     except (AttributeError, KeyError, TypeError, ValueError):
-        kept, room = [], 0
-    return [(0, 2 * AREA), *sorted(kept), (2 * AREA + room, 0)]
+        keyslot_areas, keyslots_size = [], 0
+    return [(0, 2 * AREA), *sorted(keyslot_areas), (2 * AREA + keyslots_size, 0)]
 
 
 def read_backup(image: bytes) -> Copy | None:
-    """Of a header backup: None unless it is whole, with key material for each of its keyslots."""
+    """Parse a header backup. Return None unless it is intact and has key material for
+    each keyslot.
+    """
     copies = copies_of(image)
     if not copies.whole:
         return None
     for at, size in key_areas(copies.metadata)[1:]:
-        # Key material is as good as random.
+        # Key material looks random, so many zero bytes mean that it is missing.
         if image[at : at + size].count(0) * 16 > size or len(image) < at + size:
             return None
     return copies.first

@@ -1,4 +1,6 @@
-"""Formats, opens and mounts volumes: the plan's steps as commands on the host."""
+"""pyinfra operations that format, open and mount volumes by running the plan's steps on
+the host.
+"""
 
 from __future__ import annotations
 
@@ -33,10 +35,10 @@ from strongbox.roles.volumes.plan import Action, Step, VolumeRefusal, Wanted, Wh
 from strongbox.roles.volumes.scripts import Script, key_line
 from strongbox.roles.volumes.token import Token
 
-#: The steps for a volume, or the line that refuses it.
+#: The steps for a volume, or the message that refuses it.
 Answer = list[Step] | str
 _WHY = {Why.EMPTY: "empty", Why.INTERRUPTED: "interrupted", Why.WIPE_CONFIRMED: "wipe"}
-# As cryptsetup's options name what crypttab's options do.
+# cryptsetup's command-line option for each crypttab option.
 _OPEN_OPTIONS = {
     "discard": "--allow-discards",
     "no-read-workqueue": "--perf-no_read_workqueue",
@@ -55,35 +57,37 @@ def question(volumes: VolumesHost) -> Question[Looked]:
 
 
 def observe(volumes: VolumesHost) -> Looked:
-    """All that the present host tells of its volumes."""
+    """Probe the current host and return the state of its volumes."""
     return known(read(question(volumes)), "the state of the volumes")
 
 
 def _answers(volumes: VolumesHost, looked: Looked) -> dict[str, Answer]:
+    """Return the steps or the refusal message for each volume of a host, by volume name."""
     if looked.blind:
         return {item.name: [Step(Action.LOOK, Why.NO_PYTHON)] for item in volumes.wanted}
     wanted, confirmed = volumes.wanted, volumes.settings.wipe_confirm
-    seen = {item.name: looked.of(item.name) for item in wanted}
-    found = plan.plan_host(wanted, seen, volumes.ours, looked.verified_ebs, confirmed)
-    answers: dict[str, Answer] = {
-        name: str(item) if isinstance(item, VolumeRefusal) else item for name, item in found.items()
+    disks = {item.name: looked.of(item.name) for item in wanted}
+    plans = plan.plan_host(wanted, disks, volumes.ours, looked.verified_ebs, confirmed)
+    results: dict[str, Answer] = {
+        name: str(item) if isinstance(item, VolumeRefusal) else item for name, item in plans.items()
     }
     for volume in volumes.volumes:
-        steps, disk = answers[volume.volume], seen[volume.volume]
+        steps, disk = results[volume.volume], disks[volume.volume]
         if isinstance(steps, list) and disk.luks and disk.luks.uuid == volume.uuid:
             try:
-                answers[volume.volume] = _authenticated(volumes, volume, disk, steps)
+                results[volume.volume] = _authenticated(volumes, volume, disk, steps)
             except OperatorError as error:
-                answers[volume.volume] = f"volume {volume.volume!r}: {error}"
-    return answers
+                results[volume.volume] = f"volume {volume.volume!r}: {error}"
+    return results
 
 
 def _authenticated(
     volumes: VolumesHost, volume: VolumeKeys, disk: Seen, steps: list[Step]
 ) -> list[Step]:
-    """Returns the steps for a disk whose header claims to be the volume's, with its adoption.
+    """Authenticate a disk whose header has the volume's UUID, and return its steps, with a pinning
+    step if needed.
 
-    :raises OperatorError: when the header or the key backups are not authentic.
+    :raises OperatorError: if the header or the key backups are not authentic.
     """
     if any(step.action is Action.FORMAT for step in steps):
         trust.check_never_used(volume, disk.header, volumes.records)
@@ -94,29 +98,30 @@ def _authenticated(
 
 
 def planned(volumes: VolumesHost, looked: Looked) -> dict[str, list[Step]]:
-    """Steps for each volume; stops the run when any of them is refused."""
-    found = _answers(volumes, looked)
-    refusals = [item for item in found.values() if isinstance(item, str)]
+    """Return the steps for each volume, by name. Stop the run if any volume is refused."""
+    results = _answers(volumes, looked)
+    refusals = [result for result in results.values() if isinstance(result, str)]
     if refusals:
         raise refuse("; ".join(refusals))
-    return {name: item for name, item in found.items() if not isinstance(item, str)}
+    return {name: result for name, result in results.items() if not isinstance(result, str)}
 
 
 Hosts = Mapping[str, VolumesHost]
 
 
 def refuse_while_locked(hosts: Hosts) -> None:
-    """While a run is planned: data that cannot be seen must not be taken for data that is gone.
+    """Stop the run during planning if a volume of any host is closed or refused.
 
-    Of all hosts, with ``--limit`` too: what may be started on one depends on what others have.
+    Data on a closed volume must not be mistaken for lost data. All hosts are checked, even with
+    ``--limit``: what may start on one host depends on the data of the others.
     """
-    # Each host reads its own at the same time as the others; then one puts them together.
+    # All hosts probe their own volumes in parallel first; the results are then combined.
     _answers_of(host.name, hosts)
     answers = once("volumes", lambda: {name: _answers_of(name, hosts) for name in sorted(hosts)})
     refused = [
         f"{name}: {answer}"
-        for name, found in answers.items()
-        for answer in found.values()
+        for name, by_volume in answers.items()
+        for answer in by_volume.values()
         if isinstance(answer, str)
     ]
     if refused:
@@ -127,8 +132,8 @@ def refuse_while_locked(hosts: Hosts) -> None:
 
 
 def was_closed(name: str, hosts: Hosts) -> bool:
-    """Whether, when the run was planned, a volume of the host of that name was set up but closed,
-    or could not be told to be anything else.
+    """Return whether the named host had an existing but closed volume, or a refused one, when the
+    run was planned.
     """
     return any(
         isinstance(answer, str) or plan.needs_unlocking(answer)
@@ -137,63 +142,63 @@ def was_closed(name: str, hosts: Hosts) -> bool:
 
 
 def deviations(name: str, hosts: Hosts) -> list[str]:
-    """How the volumes of the host of that name are not as declared, one line each."""
-    found = []
+    """Return one line for each volume of the named host that differs from the declaration."""
+    findings = []
     for volume, answer in _answers_of(name, hosts).items():
         if isinstance(answer, str):
-            found.append(answer)
+            findings.append(answer)
         elif answer:
-            found.append(f"volume {volume!r}: {'; '.join(map(str, answer))}")
-    return found
+            findings.append(f"volume {volume!r}: {'; '.join(map(str, answer))}")
+    return findings
 
 
 def _answers_of(name: str, hosts: Hosts) -> dict[str, Answer]:
-    """What the plan says of a host's volumes, read once for each host of a run."""
+    """Return the steps or the refusal for each volume of the named host, computed once per run."""
     volumes = hosts[name]
     if volumes.settings.unencrypted:
         return {}
 
-    def look() -> dict[str, Answer]:
-        looked = known(recall(question(volumes), name), f"the state of the volumes of {name}")
-        return _answers(volumes, looked)
+    def probe_and_plan() -> dict[str, Answer]:
+        observed = known(recall(question(volumes), name), f"the state of the volumes of {name}")
+        return _answers(volumes, observed)
 
-    return once(f"volumes of {name}", look)
+    return once(f"volumes of {name}", probe_and_plan)
 
 
 def being_set_up(volumes: VolumesHost) -> dict[str, Action]:
-    """Volumes of the present host whose header a planned run will write first: FORMAT or REPAIR;
-    LOOK when that cannot be told yet.
+    """Return the current host's volumes whose LUKS header this run will write first, with the
+    action.
 
-    Until then their disks say nothing of the keys that they will have.
+    The action is FORMAT or REPAIR, or LOOK if the host cannot be probed yet. Until then, those
+    disks do not show which keys they will have.
     """
     if volumes.settings.unencrypted:
         return {}
     steps = planned(volumes, known(recall(question(volumes)), "the state of the volumes"))
     return {
         name: action
-        for name, found in steps.items()
+        for name, volume_steps in steps.items()
         for action in (Action.LOOK, Action.REPAIR, Action.FORMAT)
-        if action in {step.action for step in found}
+        if action in {step.action for step in volume_steps}
     }
 
 
 @operation()
 def mounted_volumes(volumes: VolumesHost, set_up: bool = True) -> Commands:
-    """
-    Brings every declared volume to be open and mounted, and what is to happen at boot up to date.
+    """Format, open and mount each declared volume as needed, and update fstab and crypttab.
 
-    A disk is formatted only when it is unmistakably empty; see `roles.volumes.plan`. Custody is
-    asked for keys only while this runs, never while it is planned.
+    A disk is formatted only if it is certainly empty or its wipe was confirmed; see
+    `roles.volumes.plan`. Keys are created or unwrapped only at execution, never during planning.
 
-    + set_up: whether new volumes may be set up; otherwise only those that are there are opened
+    + set_up: whether new volumes may be set up; otherwise only existing ones are opened
     """
-    looked = settled(
+    observed = settled(
         question(volumes),
         "the state of the volumes",
         lambda seen: any(planned(volumes, seen).values()) or bool(_blocks(volumes, seen)),
     )
-    steps, blocks = planned(volumes, looked), _blocks(volumes, looked)
-    new = [name for name, found in steps.items() if plan.is_first_setup(found)]
+    steps, blocks = planned(volumes, observed), _blocks(volumes, observed)
+    new = [name for name, volume_steps in steps.items() if plan.is_first_setup(volume_steps)]
     if not set_up:
         blocks = {}
         for name in new:
@@ -204,24 +209,26 @@ def mounted_volumes(volumes: VolumesHost, set_up: bool = True) -> Commands:
         return
     forget()
     if showing_changes():
-        _describe(volumes, looked, steps, blocks)
+        _describe(volumes, observed, steps, blocks)
     if not state.is_executing:
-        yield StringCommand("true")  # that something changes is all that planning needs to know
+        yield StringCommand("true")  # planning only needs to know that something will change
         return
     if set_up and any(map(plan.needs_unlocking, steps.values())):
-        raise refuse(_CLOSED)  # a host without python3 could not say so before
+        raise refuse(_CLOSED)  # a host without python3 could not report this earlier
     if set_up and new:
-        # It would start with the next boot, on a volume that is empty, without anyone's leave.
+        # Otherwise the service would start unchecked at the next boot, on an empty volume.
         yield StringCommand(
             f"! systemctl is-enabled --quiet {volumes.unit} 2>/dev/null || "
             f"systemctl disable --quiet {volumes.unit}"
         )
-    early = _without_new(volumes, looked, steps)
-    for path, lines in early.items():
+    interim_blocks = _without_new(volumes, observed, steps)
+    for path, lines in interim_blocks.items():
         yield _block(path, lines)
-    for item in volumes.wanted:
-        yield from _do(volumes, item, looked.volumes[item.name], steps[item.name])
-    blocks |= {path: lines for path, lines in _lines(volumes, looked).items() if path in early}
+    for volume in volumes.wanted:
+        yield from _do(volumes, volume, observed.volumes[volume.name], steps[volume.name])
+    blocks |= {
+        path: lines for path, lines in _lines(volumes, observed).items() if path in interim_blocks
+    }
     for path, lines in blocks.items():
         yield _block(path, lines)
 
@@ -242,12 +249,15 @@ def _describe(
 
 
 def _blocks(volumes: VolumesHost, looked: Looked) -> dict[str, list[str]]:
-    """New lines of our block of fstab and crypttab, where they differ."""
+    """Return the desired lines of strongbox's block in fstab and crypttab, for each file where they
+    differ.
+    """
     lines = _lines(volumes, looked)
     return {path: new for path, new in lines.items() if new != looked.blocks.get(path, [])}
 
 
 def _lines(volumes: VolumesHost, looked: Looked) -> dict[str, list[str]]:
+    """Return the desired lines of strongbox's block in fstab and crypttab, by file path."""
     rotational = {item.name: looked.of(item.name).rotational for item in volumes.wanted}
     return {FSTAB: files.fstab(volumes), CRYPTTAB: files.crypttab(volumes, rotational)}
 
@@ -255,22 +265,23 @@ def _lines(volumes: VolumesHost, looked: Looked) -> dict[str, list[str]]:
 def _without_new(
     volumes: VolumesHost, looked: Looked, steps: Mapping[str, list[Step]]
 ) -> dict[str, list[str]]:
-    """Our blocks without the lines of volumes that are set up now, where there are such lines.
+    """Return the fstab and crypttab blocks that list a volume about to be set up, without those
+    lines.
 
-    They are those of a disk that was replaced, and name the new one too. After a reboot in the
-    middle they would open and mount what may still be formatted.
+    The lines remain from a replaced disk, and match the new one too. After a reboot during the
+    setup, they would open and mount a volume that may still be formatted again.
     """
-    new = {
+    new_sources = {
         source
         for item in volumes.wanted
         if item.is_luks and plan.is_first_setup(steps[item.name])
         for source in (item.mapping, f"/dev/mapper/{item.mapping}")
     }
-    kept = {
-        path: [line for line in lines if line.split(" ")[0] not in new]
+    filtered = {
+        path: [line for line in lines if line.split(" ")[0] not in new_sources]
         for path, lines in looked.blocks.items()
     }
-    return {path: lines for path, lines in kept.items() if lines != looked.blocks[path]}
+    return {path: lines for path, lines in filtered.items() if lines != looked.blocks[path]}
 
 
 def _do(volumes: VolumesHost, item: Wanted, seen: Seen, steps: list[Step]) -> Commands:
@@ -335,5 +346,7 @@ def _block(path: str, lines: list[str]) -> StringCommand:
 
 
 def _script(name: str, *arguments: str, stdin: str = "") -> StringCommand:
-    """Secrets are given as *stdin* only: it is in no list of processes and in no output."""
+    """Return the command for a step of the host program. Pass secrets only as *stdin*, which no
+    process list or output shows.
+    """
     return StringCommand(Script(name, arguments).command, _stdin=stdin)

@@ -1,4 +1,6 @@
-"""What volumes add to a host, and what opens them at boot."""
+"""Declares the packages, files, probes, checks and keys of encrypted volumes and of boot
+unlocking.
+"""
 
 from __future__ import annotations
 
@@ -48,6 +50,10 @@ _NO_KEYS = replace(VOLUME_KEYS, serves=("PCI 3.6.1.2",))
 
 
 class Volumes(Part):
+    """The volumes role on a host: its packages, start guard, probes, checks and inventory
+    entries.
+    """
+
     checks = (VOLUMES, VOLUME_KEYS, EBS_KEYS, TRIED)
 
     @property
@@ -67,14 +73,16 @@ class Volumes(Part):
         name, host, all_volumes = self.here.name, self.here.volumes, self.here.all_volumes
         if host.settings.unencrypted:  # see `roles.evidence.switches`
             return
-        of_volumes = partial(deviations, name, all_volumes)
-        yield RoleClaim(VOLUMES, of_volumes, f"volumes {', '.join(host.settings.layout)}")
+        find_deviations = partial(deviations, name, all_volumes)
+        yield RoleClaim(VOLUMES, find_deviations, f"volumes {', '.join(host.settings.layout)}")
         if evidence.ebs_volumes(host):
             kms_key = self.here.node.ebs.kms_key
             yield RoleClaim(EBS_KEYS, partial(evidence.check_ebs_keys, name, host, kms_key))
         if not host.volumes:
             # Otherwise another host lists both checks.
-            if not any(it.volumes or it.settings.unencrypted for it in all_volumes.values()):
+            if not any(
+                other.volumes or other.settings.unencrypted for other in all_volumes.values()
+            ):
                 for check in (_NO_KEYS, TRIED):
                     yield switched_off(check, "volumes_layout has no LUKS volume")
             return
@@ -105,9 +113,13 @@ def _ebs_key(ebs_volume: str, arn: str, ask: bool) -> Iterator[Asset]:
 
 
 class OpensAtBoot(Part):
+    """The boot unlock service on a host: its packages, files and host credential."""
+
     @cached_property
     def host(self) -> KeyService | None:
-        """None on a host that does not open its volumes by itself: what is left of that goes."""
+        """The boot unlock configuration. None if the host does not unlock at boot; an installed
+        service is then removed.
+        """
         common, settings = self.here.node.common, self.here.node.volumes
         luks = {
             name: volume.device

@@ -1,7 +1,7 @@
-"""Authenticates a LUKS2 header against its pin, a file on the host's root disk.
+"""Authenticates a LUKS2 header against its pin, a file of trusted digests on the host's root disk.
 
 LUKS2 does not authenticate its header, and anyone can wrap a key for age recipients. The pin
-therefore lists, by digest, what a run may obey: the volume key and cipher, the wrapped keys in the
+therefore lists, by digest, what a run may trust: the volume key and cipher, the wrapped keys in the
 tokens, and the key backups on the operator's machine. Keys and backups are pinned before they are
 written, so what an interrupted run leaves behind is authentic. A pin holds no secret.
 
@@ -36,16 +36,19 @@ _REENCRYPTION = re.compile(r"online-reencrypt-v[2-9]")
 
 
 class HeaderMismatchError(ValueError):
-    """The header is not authentic; the message says what differs."""
+    """A LUKS header does not match its pin, or is one that strongbox would never write. The message
+    says what differs.
+    """
 
 
 @dataclass(frozen=True, order=True)
 class Pinned:
-    """A machine key, recovery key or header backup that is authentic.
+    """A pin's record of one trusted machine key, recovery key or header backup.
 
-    :param digest: of the wrapped key in the token, or of the file in the key backups.
-    :param fingerprint: of the content, which stays the same when it is rewrapped. A key has one
-        once strongbox has generated it or seen it open a keyslot; only then is it ever enrolled.
+    :param digest: the digest of the wrapped key in the token, or of the file in the key backups.
+    :param fingerprint: identifies the content, and survives rewrapping. A key gets one once
+        strongbox has generated it or seen it open a keyslot; only then may it be added to a
+        keyslot.
     """
 
     purpose: str
@@ -55,20 +58,25 @@ class Pinned:
 
     @property
     def identity(self) -> str:
-        """Tells the key from all others. A recovery key's file changes when it is rewrapped."""
+        """A stable identifier of the key: a machine key's digest, or a recovery key's fingerprint,
+        which survives rewrapping.
+        """
         return self.digest if self.purpose == Purpose.VOLUME else self.fingerprint
 
 
 @dataclass(frozen=True)
 class Pin:
-    """The empty pin matches no header.
+    """The trusted digests of one volume's LUKS header, keys and key backups. The empty pin matches
+    no header.
 
     :param volume_key: digest of the header's own digest of the volume key.
-    :param next_volume_key: the same for the key that a re-encryption moves to.
-    :param layout: digest of the data segment, the room for keyslots and the persistent flags.
+    :param next_volume_key: the same for the new key of a re-encryption.
+    :param layout: digest of the data segment, the size of the keyslot area and the persistent
+        flags.
     :param epochs: by purpose, the newest epoch that had a keyslot. No older key may be current.
     :param adopted: digest of the header with its key material when it was adopted.
-    :param reencrypted: a re-encryption has removed the recovery key's keyslot, which is not back.
+    :param reencrypted: a re-encryption has removed the recovery key's keyslot, and it has not been
+        added again.
     :param created: the day (UTC) on which each key was generated, by `Pinned.identity` or by the
         digest of a volume key. An adopted key has none. Hosts store these beside the pin.
     """
@@ -90,7 +98,7 @@ class Pin:
 
     @classmethod
     def from_json(cls, text: str) -> Pin:
-        """Returns the empty pin for a damaged file."""
+        """Parse a pin from JSON. Damaged text gives the empty pin, which matches no header."""
         try:
             data = json.loads(text)
             if data.pop("format") != _PIN_FORMAT:
@@ -106,25 +114,27 @@ class Pin:
         return [item for item in self.entries if item.purpose == purpose]
 
     def newest(self, purpose: str) -> int:
-        """Returns the highest pinned epoch, or 0."""
+        """Return the highest pinned epoch for the purpose, or 0."""
         return max((item.epoch for item in self.of(purpose)), default=0)
 
     def backed_up(self) -> set[str]:
-        """Returns the digests of the headers in the pinned backups."""
+        """Return the digests of the headers in the pinned backups."""
         return {item.fingerprint for item in self.of(BACKUP)}
 
     def adding(self, *entries: Pinned) -> Pin:
-        """Each entry replaces that of the same purpose and epoch."""
+        """Return a copy of the pin with these entries added. Each replaces any entry of the same
+        purpose and epoch.
+        """
         merged = {(item.purpose, item.epoch): item for item in (*self.entries, *entries)}
         return replace(self, entries=tuple(sorted(merged.values())))
 
     def dating(self, *identities: str) -> Pin:
-        """Records that these keys were generated today."""
+        """Return a copy of the pin that records today as the creation date of these keys."""
         today = datetime.datetime.now(datetime.timezone.utc).date().isoformat()  # noqa: UP017
         return replace(self, created={**self.created, **dict.fromkeys(identities, today)})
 
     def with_dates_of(self, other: Pin) -> Pin:
-        """Takes the dates of those keys that this pin has too."""
+        """Return a copy of the pin with the creation dates that *other* has for this pin's keys."""
         own = {self.volume_key, self.next_volume_key, *(item.identity for item in self.entries)}
         return replace(self, created={key: day for key, day in other.created.items() if key in own})
 
@@ -133,7 +143,10 @@ class Pin:
 
 
 def key_fingerprint(key: bytes, uuid: str, purpose: str, epoch: int) -> str:
-    """Binds a key to its volume, purpose and epoch. Keys have at least 256 random bits."""
+    """Return an HMAC that binds a key to its volume, purpose and epoch.
+
+    It does not help to guess the key, which has at least 256 random bits.
+    """
     return hmac.new(key, f"strongbox pin {uuid} {purpose} {epoch}".encode(), "sha256").hexdigest()
 
 
@@ -143,12 +156,14 @@ def token_entry(token: Token) -> Pinned:
 
 
 def must_be_pinned(declared: Iterable[str], mapping: str) -> bool:
-    """Whether the lines of `DECLARED` say that the volume had a pin on this host."""
+    """Return whether the host's volume list (the lines of `DECLARED`) says that the volume has had
+    a pin.
+    """
     return f"pinned {mapping}" in declared
 
 
 def pin_of(metadata: Mapping[str, Any]) -> Pin:
-    """Returns the pin that accepts this header as it is.
+    """Compute the pin that accepts this LUKS header as it is.
 
     :raises HeaderMismatchError: for a header that strongbox would never write.
     """
@@ -167,14 +182,15 @@ def pin_of(metadata: Mapping[str, Any]) -> Pin:
 
 
 def check_header(metadata: Mapping[str, Any], pin: Pin) -> Pin:
-    """Authenticates a header, and returns the pin advanced to its state.
+    """Authenticate a LUKS header against its pin, and return the pin advanced to the header's
+    state.
 
     Keyslots and tokens of other programs are not pinned: no run uses them, and checks report them.
 
-    :raises HeaderMismatchError: when the header has something that is not pinned.
+    :raises HeaderMismatchError: if the header contains a key or layout that is not pinned.
     """
-    found = pin_of(metadata)
-    check_not_replaced(found, pin)
+    header_pin = pin_of(metadata)
+    check_not_replaced(header_pin, pin)
     for token in seen(metadata).tokens:
         entry = pin.entry(token.purpose, token.epoch)
         if entry is None or (token.wrapped and entry.digest != token_entry(token).digest):
@@ -182,25 +198,28 @@ def check_header(metadata: Mapping[str, Any], pin: Pin) -> Pin:
                 f"token {token.id} has a {token.purpose.label} (epoch {token.epoch}) that is "
                 "retired or that strongbox did not write"
             )
-    epochs = {**pin.epochs, **found.epochs}
+    epochs = {**pin.epochs, **header_pin.epochs}
     retired = [
         item
         for item in pin.entries
-        if item.epoch < epochs.get(item.purpose, 0) and not found.entry(item.purpose, item.epoch)
+        if item.epoch < epochs.get(item.purpose, 0)
+        and not header_pin.entry(item.purpose, item.epoch)
     ]
-    has_moved = pin.reencrypted or found.volume_key != pin.volume_key
+    has_moved = pin.reencrypted or header_pin.volume_key != pin.volume_key
     advanced = replace(
-        found,
+        header_pin,
         epochs=epochs,
         entries=pin.entries,
         adopted=pin.adopted,
-        reencrypted=found.reencrypted and has_moved,
+        reencrypted=header_pin.reencrypted and has_moved,
     )
     return advanced.without(retired).with_dates_of(pin)
 
 
 def check_not_replaced(found: Pin, known: Pin) -> None:
-    """:raises HeaderMismatchError: unless *found* has the data of *known*, and no older keys."""
+    """Raise `HeaderMismatchError` unless pin *found* has the volume key and layout of pin *known*,
+    and no older keys.
+    """
     before, after = known.volume_key, known.next_volume_key
     if not before:
         raise HeaderMismatchError(
@@ -224,7 +243,9 @@ def check_not_replaced(found: Pin, known: Pin) -> None:
 
 
 def _pin_of_data(metadata: Mapping[str, Any], keys: KeysSeen) -> Pin:
-    """Returns a pin with the volume keys and the layout alone."""
+    """Validate the header's ciphers and keyslots, and return a pin with only its volume keys and
+    layout.
+    """
     segments, config = metadata["segments"], metadata["config"]
     required = config.get("requirements", {}).get("mandatory", [])
     if not all(map(_REENCRYPTION.fullmatch, required)):
@@ -254,7 +275,11 @@ def _pin_of_data(metadata: Mapping[str, Any], keys: KeysSeen) -> Pin:
 def _check_keyslots(
     keyslots: Mapping[str, Any], digests: list[Mapping[str, Any]], keys: KeysSeen
 ) -> None:
-    """Any passphrase opens a keyslot with the null cipher, and anyone can add an unbound one."""
+    """Raise `HeaderMismatchError` for a keyslot with an unexpected cipher, key size, binding or
+    priority.
+
+    Any passphrase opens a keyslot with the null cipher, and anyone can add an unbound keyslot.
+    """
     for number, keyslot in keyslots.items():
         if number != str(int(number)):  # it would be taken for the keyslot of that number
             raise HeaderMismatchError(f"it has a keyslot with the invalid number {number!r}")

@@ -1,15 +1,13 @@
-"""What is done to a declared volume, given all that its host tells of it: steps, or a refusal.
+"""Plans the steps that format, open and mount a declared volume, or refuses it with a reason. Pure.
 
-The rules, of which every one is there because the opposite loses data:
+Each of these rules prevents data loss:
 
-- Formatted is only a disk that is declared, free, of the declared size, without any signature and
-  without any byte that is not zero; or, to become LUKS, one whose serial the operator has confirmed
-  for this host and run; or one whose formatting by this project was interrupted before the volume
-  was ever mounted.
-- What could not be read is unknown, and unknown stops.
-- A volume of ours is never formatted again, whatever was confirmed.
-
-Pure: no pyinfra, no host.
+- A disk is formatted only if it is declared, unused and of the declared size, and one of these
+  holds: it has no signature and only zero bytes; it is to become LUKS and the operator has
+  confirmed its serial number for this host and run; or strongbox's own formatting was interrupted
+  before the first mount.
+- Anything that could not be read is unknown, and stops the run.
+- An existing strongbox volume is never formatted again, whatever was confirmed.
 """
 
 from __future__ import annotations
@@ -27,23 +25,26 @@ from strongbox.roles.volumes.token import Token
 
 MOUNT_OPTIONS = frozenset({"noatime", "nodev", "nosuid", "noexec"})
 GIB = 1 << 30
-#: Bytes below which there is no file system: xfsprogs 5.19 and later refuse less than 300 MB.
+#: The minimum device size in bytes for each file system: xfsprogs 5.19 and later refuse less than
+#: 300 MB.
 SMALLEST = {"xfs": 330 << 20, "ext4": 64 << 20}
 _CLOSED = OpenMapping(kernel="", uuid="")
 
 
 def new_label(volume: str) -> str:
-    """Of a volume's header from its formatting until it has its file system.
+    """Return the LUKS label that a volume has from its formatting until it has a file system.
 
-    A volume is mounted only once its label is final. So one that still has this label has never
-    held anything of value, and may be formatted again.
+    A volume is mounted only once its label is final. One that still has this label has never held
+    data, and may be formatted again.
     """
     return f"strongbox-new-{volume}"
 
 
 @dataclass(frozen=True)
 class Wanted:
-    """A declared volume. ``mount`` is the mount point, ``host`` the host's ``common_hostname``."""
+    """A declared volume. ``mount`` is its mount point, and ``host`` the host's
+    ``common_hostname``.
+    """
 
     host: str
     name: str
@@ -64,12 +65,14 @@ class Wanted:
         return self.settings.encryption == "luks"
 
     def confirmation(self, serial: str) -> str:
-        """What has to be confirmed before a disk of that serial is wiped for it."""
+        """Return the value of ``volumes_wipe_confirm`` that allows wiping the disk with this serial
+        number.
+        """
         return f"{self.host}:{serial}"
 
 
 def wanted(settings: VolumesSettings, cluster: str, hostname: str, base_dir: str) -> list[Wanted]:
-    """The declared volumes, mount points that lie above others first."""
+    """Return the host's declared volumes, sorted so that parent mount points come first."""
     volumes = []
     for name, volume in settings.layout.items():
         mount, uuid = settings.mount_point(name, base_dir), luks_uuid(cluster, hostname, name)
@@ -84,8 +87,11 @@ _RESTORE = (
 
 
 class Reason(Enum):
-    """Why nothing is done to a volume, as the problem and its remedy; each has both, as a page of
-    the manual is printed from them. ``{device}`` and so on are filled in by `VolumeRefusal`."""
+    """The reasons to refuse a volume, each as a problem and its remedy.
+
+    Each needs both, as a page of the manual is generated from them. `VolumeRefusal` fills in
+    placeholders such as ``{device}``.
+    """
 
     ABSENT = "{device} does not exist", "attach the disk, or correct volumes_layout"
     UNREADABLE = (
@@ -208,16 +214,18 @@ class Reason(Enum):
         self.remedy = remedy
 
 
-#: May be overruled by the confirmation of host and serial, which their remedy offers: what they
-#: protect is on the disk only, and nothing uses it now.
+#: Refusals that the operator can override by confirming host and serial number, as their remedy
+#: says. They protect only data on a disk that nothing uses now.
 CONFIRMABLE = frozenset(reason for reason in Reason if "{wipe}" in reason.remedy)
-#: Whether each is one, and its detail; the first that is decides.
+#: Candidate refusals as (condition, reason, detail). The first whose condition is true applies.
 Reasons = Sequence[tuple[object, Reason, str]]
 
 
 @dataclass(frozen=True)
 class VolumeRefusal:
-    """One line for the operator, with the remedy."""
+    """A decision not to touch a volume. ``str()`` gives one line for the operator, with the problem
+    and its remedy.
+    """
 
     reason: Reason
     volume: Wanted
@@ -258,6 +266,10 @@ class VolumeRefusal:
 
 
 class Action(Enum):
+    """The actions that set up, open and mount a volume. Each value is the text that the operator
+    sees.
+    """
+
     LOOK = "inspect it"
     REPAIR = "repair the damaged copy of its header from the intact copy"
     PIN = "pin its LUKS header on this host"
@@ -271,6 +283,8 @@ class Action(Enum):
 
 
 class Why(Enum):
+    """The reasons for an action on a volume. Each value is the text that the operator sees."""
+
     NO_PYTHON = "its state is unknown until python3 is installed"
     EMPTY = "the disk is empty"
     INTERRUPTED = "an earlier run was interrupted before the volume was ever mounted"
@@ -286,7 +300,10 @@ class Why(Enum):
 
 @dataclass(frozen=True)
 class Step:
-    """:param token: with `Action.OPEN` of a volume that was there before: whose key opens it."""
+    """One planned action on a volume, with its reason.
+
+    :param token: for `Action.OPEN` of an existing volume, the LUKS token whose key opens it.
+    """
 
     action: Action
     why: Why
@@ -297,13 +314,17 @@ class Step:
 
 
 def is_first_setup(steps: Sequence[Step]) -> bool:
-    """Whether there is nothing on the volume yet that other roles would have to see to plan."""
+    """Return whether the steps set up a new volume, which has no data that other roles need for
+    planning.
+    """
     setup = {Action.FORMAT, Action.MAKE_FILESYSTEM, Action.FINISH}
     return any(step.action in setup for step in steps)
 
 
 def needs_unlocking(steps: Sequence[Step]) -> bool:
-    """Whether the volume was set up before and cannot be seen into now."""
+    """Return whether the steps open or mount an existing volume, whose data is therefore
+    inaccessible now.
+    """
     closed = {Action.OPEN, Action.MOUNT}
     return any(step.action in closed for step in steps) and not is_first_setup(steps)
 
@@ -315,33 +336,35 @@ def plan_host(
     verified_ebs: frozenset[str] = frozenset(),
     confirmed: str = "",
 ) -> dict[str, list[Step] | VolumeRefusal]:
-    """Steps or a refusal for each volume of a host.
+    """Return the steps or a refusal for each volume of a host, by volume name.
 
-    :param seen: by the volume's name; one that is missing could not be looked at.
-    :param ours: LUKS UUID -> words for every volume of the whole cluster, as in
-        ``"volume 'main' of kafka2"``.
+    :param seen: the disks' state, by volume name. A missing entry means that the disk could not be
+        inspected.
+    :param ours: a description of each volume of the cluster, such as ``"volume 'main' of kafka2"``,
+        by LUKS UUID.
     :param verified_ebs: ids of EBS volumes that were verified to be encrypted.
     :param confirmed: ``HOST:SERIAL`` of the disk that may be wiped in this run.
     """
-    answers: dict[str, list[Step] | VolumeRefusal] = {}
+    results: dict[str, list[Step] | VolumeRefusal] = {}
     disks = {name: {item.kernel, *item.children} - {""} for name, item in seen.items()}
     serials = [item.serial for item in seen.values()]
     for volume in volumes:
-        mine = seen.get(volume.name, Seen(unknown=(f"{volume.settings.device} was not inspected",)))
-        others = [
+        disk = seen.get(volume.name, Seen(unknown=(f"{volume.settings.device} was not inspected",)))
+        sharing_disk = [
             repr(other.name) for other in volumes
             if other.name != volume.name
             and disks.get(other.name, set()) & disks.get(volume.name, set())
         ]  # fmt: skip
-        same_disk = (others, Reason.SAME_DISK, "".join(others[:1]))
-        is_shared = serials.count(mine.serial) > 1  # then it does not say which disk is meant
-        answer = _refused(volume, mine, [same_disk]) or plan(
-            volume, mine, ours, verified_ebs, "" if is_shared else confirmed
+        same_disk = (sharing_disk, Reason.SAME_DISK, "".join(sharing_disk[:1]))
+        # a shared serial number does not identify one disk
+        is_shared = serials.count(disk.serial) > 1
+        result = _refused(volume, disk, [same_disk]) or plan(
+            volume, disk, ours, verified_ebs, "" if is_shared else confirmed
         )
-        if is_shared and isinstance(answer, VolumeRefusal):
-            answer = replace(answer, serial="")
-        answers[volume.name] = answer
-    return answers
+        if is_shared and isinstance(result, VolumeRefusal):
+            result = replace(result, serial="")
+        results[volume.name] = result
+    return results
 
 
 def plan(
@@ -351,13 +374,13 @@ def plan(
     verified_ebs: frozenset[str] = frozenset(),
     confirmed: str = "",
 ) -> list[Step] | VolumeRefusal:
-    """Steps that bring one volume to be mounted where it belongs, or why there are none."""
-    found, kind = seen.uuid, "an unencrypted file system"
+    """Return the steps that get one volume mounted as declared, or a refusal."""
+    disk_uuid, kind = seen.uuid, "an unencrypted file system"
     if seen.luks:
-        found, kind = seen.luks.uuid, "LUKS"
-    is_this = found == volume.uuid and bool(seen.luks) is volume.is_luks
-    is_other = found in ours and not is_this
-    other = (is_other, Reason.OTHER_VOLUME, f"{ours.get(found)}, as {kind}")
+        disk_uuid, kind = seen.luks.uuid, "LUKS"
+    is_this = disk_uuid == volume.uuid and bool(seen.luks) is volume.is_luks
+    is_other = disk_uuid in ours and not is_this
+    other = (is_other, Reason.OTHER_VOLUME, f"{ours.get(disk_uuid)}, as {kind}")
     if refusal := _refused(volume, seen, (*_device(volume, seen), *_place(volume, seen), other)):
         return refusal
     if not volume.is_luks:
@@ -368,13 +391,16 @@ def plan(
 
 
 def _refused(volume: Wanted, seen: Seen, reasons: Reasons) -> VolumeRefusal | None:
-    for is_so, reason, detail in reasons:
-        if is_so:
+    for applies, reason, detail in reasons:
+        if applies:
             return VolumeRefusal(reason, volume, detail, seen.serial)
     return None
 
 
 def _device(volume: Wanted, seen: Seen) -> Reasons:
+    """Return the candidate refusals for a device that is unreadable, absent, read-only, or of the
+    wrong kind or size.
+    """
     settings, gib = volume.settings, seen.size / GIB
     kind, smallest = settings.filesystem, SMALLEST[settings.filesystem]
     return (
@@ -388,7 +414,7 @@ def _device(volume: Wanted, seen: Seen) -> Reasons:
 
 
 def _place(volume: Wanted, seen: Seen) -> Reasons:
-    """Whether the mapping's name and the mount point are the volume's."""
+    """Return the candidate refusals for a mount point or mapping name that is unusable or taken."""
     point, opened = seen.mount_point, seen.mapping or _CLOSED
     is_ours = volume.is_luks and opened.is_of(volume.uuid) and opened.on == (seen.kernel,)
     on = ", ".join(opened.on) or "a device that no longer exists"
@@ -409,15 +435,19 @@ def _plan_ours(volume: Wanted, seen: Seen, luks: Luks) -> list[Step] | VolumeRef
     opened, mounted = seen.mapping or _CLOSED, seen.mount_point.state == "mounted"
     new = luks.label == new_label(volume.name)
     is_first = seen.blkid == 0 and seen.type == "crypto_LUKS" and not seen.partition_table
-    over = seen.partition_table or seen.type or ", ".join(seen.signatures)
-    strangers = [*opened.holders, *(name for name in seen.holders if name != opened.kernel)]
-    # The first copy is written first, so the other may be what was true long ago.
+    overwritten_by = seen.partition_table or seen.type or ", ".join(seen.signatures)
+    foreign_holders = [*opened.holders, *(name for name in seen.holders if name != opened.kernel)]
+    # The first copy is written first, so the second may be long out of date.
     is_old = new and luks.torn == "first"
     reasons: Reasons = (
         (luks.damaged, Reason.DAMAGED_HEADER, luks.damaged),
-        (not is_first, Reason.DAMAGED_HEADER, f"the first copy is gone, overwritten by {over}"),
+        (
+            not is_first,
+            Reason.DAMAGED_HEADER,
+            f"the first copy is gone, overwritten by {overwritten_by}",
+        ),
         (is_old, Reason.DAMAGED_HEADER, "the first copy is damaged"),
-        (strangers, Reason.HELD, ", ".join(strangers)),
+        (foreign_holders, Reason.HELD, ", ".join(foreign_holders)),
         _elsewhere(volume, opened.mounted),
         (seen.mounted, Reason.MOUNTED, ", ".join(seen.mounted)),
     )
@@ -425,10 +455,10 @@ def _plan_ours(volume: Wanted, seen: Seen, luks: Luks) -> list[Step] | VolumeRef
         return refusal
     if new and not mounted:
         # Formatting was interrupted before the first mount. The key may never have been stored.
-        again = _set_up(Why.INTERRUPTED)
+        setup_steps = _set_up(Why.INTERRUPTED)
         if seen.mapping:
-            return [Step(Action.CLOSE, Why.INTERRUPTED), *again]
-        return _refused(volume, seen, _use(seen)) or again
+            return [Step(Action.CLOSE, Why.INTERRUPTED), *setup_steps]
+        return _refused(volume, seen, _use(seen)) or setup_steps
     key = luks.keys.machine
     if key is None:
         problem = next(iter(luks.keys.damaged.values()), "") or (
@@ -441,14 +471,14 @@ def _plan_ours(volume: Wanted, seen: Seen, luks: Luks) -> list[Step] | VolumeRef
     if not seen.mapping:
         opening = [Step(Action.OPEN, Why.CLOSED, key), Step(Action.MOUNT, Why.CLOSED)]
         return [*repair, *opening]
-    # Only by hand is it mounted before: then it may hold data already.
-    noted = [Step(Action.FINISH, Why.MOUNTED)] if new else []
+    # Only a manual mount happens before the final label, and the volume may then hold data.
+    finish_steps = [Step(Action.FINISH, Why.MOUNTED)] if new else []
     is_other = opened.filesystem != volume.settings.filesystem
     reasons = (
         (not opened.filesystem, Reason.NO_FILESYSTEM, ""),
         (is_other, Reason.OTHER_FILESYSTEM, opened.filesystem),
     )
-    return _refused(volume, seen, reasons) or [*repair, *noted, *_mount(seen)]
+    return _refused(volume, seen, reasons) or [*repair, *finish_steps, *_mount(seen)]
 
 
 def _elsewhere(volume: Wanted, mounted: Sequence[str]) -> tuple[object, Reason, str]:
@@ -470,7 +500,9 @@ def _set_up(why: Why) -> list[Step]:
 
 
 def _plan_other(volume: Wanted, seen: Seen, confirmed: str) -> list[Step] | VolumeRefusal:
-    """A disk that is not this volume yet, and may be something else."""
+    """Return the setup steps or a refusal for a disk that is not this volume yet, and may hold
+    other data.
+    """
     header_gone = (seen.mapping, Reason.HEADER_GONE, "")
     if refusal := _refused(volume, seen, (header_gone, *_use(seen))):
         return refusal
@@ -484,7 +516,9 @@ def _plan_other(volume: Wanted, seen: Seen, confirmed: str) -> list[Step] | Volu
 
 
 def _use(seen: Seen) -> Reasons:
-    """Whether anything uses the disk now, or is told to."""
+    """Return the candidate refusals for a disk that is in use, or listed in fstab, crypttab or
+    mdstat.
+    """
     return (
         (seen.mounted, Reason.MOUNTED, ", ".join(seen.mounted)),
         (seen.swap, Reason.SWAP_IN_USE, ""),
@@ -495,7 +529,9 @@ def _use(seen: Seen) -> Reasons:
 
 
 def _content(volume: Wanted, seen: Seen) -> Reasons:
-    """What is on the disk; there is no reason only when that is nothing at all."""
+    """Return the candidate refusals for existing content on the disk. Only a blank disk triggers
+    none.
+    """
     device, luks, type_ = volume.settings.device, seen.luks or Luks(""), seen.type
     is_unread = type_ == "crypto_LUKS" and not seen.luks
     is_strongbox = luks.label.startswith("strongbox-") or luks.keys.tokens or luks.keys.damaged
@@ -505,7 +541,7 @@ def _content(volume: Wanted, seen: Seen) -> Reasons:
     is_blank = seen.is_blank() or (volume.is_luks and seen.is_blank(but_for=volume.uuid))
     return (
         (is_unread, Reason.UNREADABLE, f"the header of {device} could not be read"),
-        # It may be this very volume: what its header said is lost or in doubt.
+        # It may be this very volume: its header's content is lost or unreliable.
         (luks.damaged, Reason.DAMAGED_HEADER, luks.damaged),
         (is_strongbox, Reason.OTHER_CLUSTER, luks.uuid),
         (seen.luks, Reason.FOREIGN_LUKS, luks.uuid),
@@ -540,20 +576,22 @@ def _plan_ebs(
             _elsewhere(volume, seen.mounted),
         )
         return _refused(volume, seen, reasons) or _mount(seen)
-    # Nothing is wiped here: unlike the header of LUKS, no mark would say how far that got.
-    found = _refused(volume, seen, reasons) or _plan_other(volume, seen, confirmed="")
-    if isinstance(found, VolumeRefusal):
-        return found
-    return [Step(Action.MAKE_FILESYSTEM, found[0].why), Step(Action.MOUNT, Why.NEW)]
+    # Never wipe an EBS volume: without a LUKS header, nothing would mark an interrupted wipe.
+    result = _refused(volume, seen, reasons) or _plan_other(volume, seen, confirmed="")
+    if isinstance(result, VolumeRefusal):
+        return result
+    return [Step(Action.MAKE_FILESYSTEM, result[0].why), Step(Action.MOUNT, Why.NEW)]
 
 
 def flags(volume: Volume, rotational: bool) -> tuple[str, ...]:
-    """dm-crypt's flags as crypttab names them; see `Volume` for what decides."""
+    """Return the dm-crypt flags for discards and work queues, as crypttab names them. See `Volume`
+    for the defaults.
+    """
     spins = rotational if volume.rotational is None else volume.rotational
     discard = not spins if volume.discard is None else volume.discard
     workqueues = spins if volume.workqueues is None else volume.workqueues
-    found = ["discard"] if discard else []
-    return (*found, *(() if workqueues else ("no-read-workqueue", "no-write-workqueue")))
+    discard_flags = ["discard"] if discard else []
+    return (*discard_flags, *(() if workqueues else ("no-read-workqueue", "no-write-workqueue")))
 
 
 def described(volume: Wanted, steps: Sequence[Step], seen: Seen) -> list[str]:

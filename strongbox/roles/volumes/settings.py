@@ -25,14 +25,14 @@ _IMDS = re.compile(
     r"http://(169\.254\.169\.254|\[fd00:ec2::254\]|(127\.0\.0\.1|localhost):[0-9]+)/?"
 )
 _STABLE = ("/dev/disk/by-id/", "/dev/disk/by-path/", "/dev/disk/by-partuuid/", "/dev/mapper/")
-# Azure's data disks by their LUN, on SCSI and on NVMe. Its OS and temporary disks are not meant.
+# Azure's data disks by LUN, on SCSI and on NVMe. This excludes its OS and temporary disks.
 _AZURE = re.compile(r"/dev/disk/azure/(scsi[0-9]+/lun|data/by-lun/)[0-9]+(-part[0-9]+)?")
 _KERNEL_NAME = re.compile(r"/dev/((sd|vd|xvd|hd|ubd)[a-z]+|nvme|dm-|md|mmcblk)[0-9np]*")
 _OF_CONTENT = ("/dev/disk/by-uuid/", "/dev/disk/by-label/")
 
 
 def _device(value: str) -> str:
-    absolute(value.replace(":", ""))  # which many names of disks have
+    absolute(value.replace(":", ""))  # many disk names contain colons
     if value.startswith(_STABLE) or re.fullmatch(rf"/dev/loop[0-9]+|{_AZURE.pattern}", value):
         return value
     if _KERNEL_NAME.fullmatch(value):
@@ -48,7 +48,8 @@ def _device(value: str) -> str:
 
 
 def _imds(value: str) -> str:
-    # Whoever answers there decides with which role the host asks, so it cannot be just anyone.
+    # The service at this address decides which IAM role the host uses, so only known addresses are
+    # allowed.
     if value and not _IMDS.fullmatch(value):
         raise ValueError(
             "is not the address of an instance metadata service: leave it empty, or use "
@@ -126,6 +127,7 @@ class Volume(Settings):
 
     @model_validator(mode="after")
     def _fits(self) -> Volume:
+        """Reject min_gib above max_gib, and an EBS volume without a valid id."""
         if self.min_gib > self.max_gib:
             raise ValueError(f"min_gib ({self.min_gib}) must not exceed max_gib ({self.max_gib})")
         if self.encryption == "ebs" and not re.fullmatch(r"vol-[0-9a-f]{8,17}", self.ebs_volume):
@@ -234,6 +236,9 @@ class VolumesSettings(RoleSettings):
 
     @model_validator(mode="after")
     def _fits(self) -> VolumesSettings:
+        """Require a `main` volume unless unencrypted, valid volume names, and distinct devices and
+        mount points.
+        """
         if self.unencrypted:
             if self.layout:
                 raise ValueError(
@@ -252,9 +257,9 @@ class VolumesSettings(RoleSettings):
                     "a-z and 0-9, starting with a letter"
                 )
         for field in ("device", "mount"):
-            given = [value for item in self.layout.values() if (value := getattr(item, field))]
-            if len(set(given)) < len(given):
-                shared = next(value for value in given if given.count(value) > 1)
+            values = [value for item in self.layout.values() if (value := getattr(item, field))]
+            if len(set(values)) < len(values):
+                shared = next(value for value in values if values.count(value) > 1)
                 raise ValueError(
                     f"volumes_layout: two volumes have the same {field}, {shared}: give each "
                     "volume its own"
@@ -266,11 +271,11 @@ class VolumesSettings(RoleSettings):
         return frozenset(int(slot) for name, _, slot in declared if name == volume)
 
     def mount_point(self, name: str, base_dir: str) -> str:
-        given = self.layout[name].mount
-        return given or (base_dir if name == MAIN else f"{base_dir}-{name}")
+        declared = self.layout[name].mount
+        return declared or (base_dir if name == MAIN else f"{base_dir}-{name}")
 
     def mount_problems(self, base_dir: str) -> list[str]:
-        """Mount points that would hide one another."""
+        """Return an error message for each mount point that is inside another volume's."""
         points = sorted((f"{self.mount_point(name, base_dir)}/", name) for name in self.layout)
         return [
             f"volumes_layout: the mount point of {below!r} is inside that of {above!r}: give each "
@@ -281,5 +286,7 @@ class VolumesSettings(RoleSettings):
 
     @property
     def data_volumes(self) -> list[str]:
-        """Names of the volumes for a broker's data, in order; empty when `main` holds it."""
+        """The sorted names of the volumes for a broker's log directories; empty if `main` holds
+        them.
+        """
         return sorted(name for name in self.layout if name != MAIN)

@@ -1,14 +1,13 @@
-"""Tokens of a LUKS2 header, by which a volume carries its own wrapped key: a host has no other key
-state.
+"""Parses and writes the LUKS2 tokens in which a volume carries its own wrapped key.
 
-A token as ``cryptsetup token export`` prints it::
+A host has no other key state. A token as ``cryptsetup token export`` prints it::
 
     {"type": "strongbox", "keyslots": ["1"], "epoch": "3",
      "scheme": "age", "key_id": "…", "ciphertext": "…"}
 
-The recovery key's token has the type ``strongbox-recovery`` and no wrapped key: that one is
-escrowed in a record on the operator's machine, under the same epoch. A staged token announces a key
-before it is added::
+The recovery key's token has the type ``strongbox-recovery`` and no wrapped key: that key is
+escrowed in the key backups on the operator's machine, under the same epoch. A staged token
+announces a key before it is added::
 
     {"type": "strongbox-next", "keyslots": [], "purpose": "volume", "slot": "2", "epoch": "4",
      "scheme": "age", "key_id": "…", "ciphertext": "…"}
@@ -28,10 +27,12 @@ from strongbox.roles.volumes.names import RECOVERY_TOKEN_TYPE, TOKEN_TYPE
 
 STAGED_TOKEN_TYPE = "strongbox-next"  # noqa: S105
 _EPOCH = re.compile(r"[1-9][0-9]{0,17}")
-KEYSLOTS = 32  # of LUKS2
+KEYSLOTS = 32  # the number of keyslots in a LUKS2 header
 
 
 class Purpose(str, Enum):
+    """The two kinds of keyslot key: the machine key (``volume``) and the recovery key."""
+
     VOLUME = "volume"
     RECOVERY = "recovery"
     __str__ = str.__str__
@@ -46,20 +47,21 @@ _PURPOSES = {kind: purpose for purpose, kind in _TYPES.items()}
 
 
 class TokenError(ValueError):
-    """A token of our type that cannot be read."""
+    """A strongbox LUKS2 token is malformed."""
 
 
 @dataclass(frozen=True)
 class Token:
-    """
-    :param slot: the keyslot that its key opens, None when the token names none. While a volume is
-        re-encrypted its key has two, for the old and the new volume key, and opens the volume only
-        when it may try both: this is the new one, which stays. Of a staged token: the keyslot that
-        its key will have.
-    :param epoch: counts key changes from 1, never downwards.
-    :param wrapped: the key, in a machine key's token.
-    :param id: its number in the header.
-    :param staged: announces a key that may not have been added yet.
+    """A strongbox LUKS2 token, which ties a machine key or recovery key to its keyslot.
+
+    :param slot: the keyslot that its key opens, None if the token names none. During a
+        re-encryption the key has two keyslots, for the old and the new volume key, and needs both
+        to open the volume; this is the new one, which stays. For a staged token, it is the keyslot
+        that the key will get.
+    :param epoch: counts key changes from 1, and never decreases.
+    :param wrapped: the wrapped key, in a machine key's token.
+    :param id: the token's number in the header.
+    :param staged: the token announces a key that may not have been added yet.
     """
 
     slot: int | None
@@ -70,7 +72,7 @@ class Token:
     staged: bool = False
 
     def to_json(self) -> str:
-        """One line, as ``cryptsetup token import`` reads it."""
+        """Return the token as one line of JSON, for ``cryptsetup token import``."""
         slots = [] if self.slot is None else [str(self.slot)]
         head: dict[str, Any] = {"type": _TYPES[self.purpose], "keyslots": slots}
         if self.staged:
@@ -81,10 +83,10 @@ class Token:
 
 
 def parse(data: Mapping[str, Any], number: int = 0) -> Token | None:
-    """A token of ours, None for one of another type.
+    """Parse a strongbox LUKS2 token. Return None for another program's token.
 
-    :param number: its own in the header.
-    :raises TokenError: for one of ours that is damaged.
+    :param number: the token's number in the header.
+    :raises TokenError: if a strongbox token is malformed.
     """
     kind = data.get("type")
     staged = kind == STAGED_TOKEN_TYPE
@@ -110,20 +112,22 @@ def parse(data: Mapping[str, Any], number: int = 0) -> Token | None:
 
 @dataclass(frozen=True)
 class KeysSeen:
-    """A volume's keys as its header and the records have them.
+    """The state of a volume's keys according to its LUKS header, key backups and pin.
 
-    :param tokens: ours, that can be read.
-    :param damaged: why tokens of ours cannot be read, by id.
-    :param others: keyslots that tokens of other programs name, and ids of those tokens.
+    :param tokens: the valid strongbox tokens.
+    :param damaged: the error for each malformed strongbox token, by token id.
+    :param others: keyslots that other programs' tokens name.
+    :param other_tokens: the ids of those tokens.
     :param image: digest of the header with its key material.
-    :param escrowed: epochs of the recovery keys in the records.
-    :param backups: epochs of the header backups in the records: never below that of the machine
-        key at the time.
-    :param backup: what `image` was when the newest of them was taken, empty when there is none.
-    :param pinned: by purpose, the epoch that the pin says was reached.
+    :param escrowed: epochs of the recovery keys in the key backups.
+    :param backups: epochs of the header backups, each at least the machine key's epoch at that
+        time.
+    :param backup: the value of `image` when the newest header backup was taken; empty if there is
+        none.
+    :param pinned: by purpose, the epoch that the pin records as reached.
     :param announced: by purpose, the highest epoch in the pin, whether it was reached or not.
-    :param unproven: epochs of escrowed recovery keys that must not be enrolled, as nothing shows
-        who made them.
+    :param unproven: epochs of escrowed recovery keys of unknown origin, which must not be added to
+        a keyslot.
     """
 
     keyslots: frozenset[int] = frozenset()
@@ -140,14 +144,16 @@ class KeysSeen:
     unproven: frozenset[int] = frozenset()
 
     def of(self, purpose: Purpose) -> list[Token]:
-        """Newest key first."""
-        found = [token for token in self.tokens if token.purpose is purpose]
-        return sorted(found, key=lambda token: (-token.epoch, token.id))
+        """Return the tokens of the machine key or the recovery key, the newest epoch first."""
+        matching = [token for token in self.tokens if token.purpose is purpose]
+        return sorted(matching, key=lambda token: (-token.epoch, token.id))
 
     def bound(self, purpose: Purpose) -> list[Token]:
-        """Those whose keyslot is there."""
-        named = [token for token in self.of(purpose) if not token.staged]
-        return [token for token in named if token.slot in self.keyslots]
+        """Return the tokens of this purpose that are not staged and whose keyslot exists, the
+        newest first.
+        """
+        unstaged = [token for token in self.of(purpose) if not token.staged]
+        return [token for token in unstaged if token.slot in self.keyslots]
 
     def current(self, purpose: Purpose) -> Token | None:
         return next(iter(self.bound(purpose)), None)
@@ -161,37 +167,41 @@ class KeysSeen:
 
     @property
     def unknown(self) -> frozenset[int]:
-        """Keyslots that no token of ours names. Anyone can write a token of another program."""
+        """The keyslots that no strongbox token names. Other programs' tokens do not count, as
+        anyone can write one.
+        """
         return frozenset(self.keyslots - {token.slot for token in self.tokens})
 
     def top(self, purpose: Purpose) -> int:
-        """The highest epoch that a key of this purpose ever had, as far as is known."""
-        known = [token.epoch for token in self.of(purpose)]
+        """Return the highest epoch that a key of this purpose is known to have had."""
+        epochs = [token.epoch for token in self.of(purpose)]
         if purpose is Purpose.RECOVERY:
-            known += self.escrowed
-        elif not known:
-            known += self.backups
-        return max([*known, self.pinned.get(purpose, 0)])
+            epochs += self.escrowed
+        elif not epochs:
+            epochs += self.backups
+        return max([*epochs, self.pinned.get(purpose, 0)])
 
     @property
     def new(self) -> bool:
-        """Whether nothing on the disk or in its pin says that it ever had a recovery key.
+        """Whether neither the header nor the pin shows that this disk ever had a recovery key.
 
-        One in the records then opens the disk that was the volume before, or was not announced on
-        this one before the run was killed: it is not given to this disk. A re-encryption takes the
-        keyslot away, but leaves the token.
+        A recovery key in the key backups then belongs to the volume's previous disk, or to a run
+        that was killed before announcing it, and is not added to this disk. A re-encryption removes
+        the recovery keyslot but leaves its token, so it does not make this true.
         """
         return not (self.of(Purpose.RECOVERY) or self.damaged or Purpose.RECOVERY in self.pinned)
 
 
 def seen(metadata: Mapping[str, Any], image: str = "") -> KeysSeen:
-    """What the header has, without what the records have."""
+    """Return the keyslots and tokens in a LUKS2 header's metadata, without the state of the key
+    backups.
+    """
     tokens: list[Token] = []
     damaged: dict[int, str] = {}
     others: set[int] = set()
     other_tokens: set[int] = set()
-    found = metadata.get("tokens")
-    for number, data in found.items() if isinstance(found, dict) else ():
+    raw_tokens = metadata.get("tokens")
+    for number, data in raw_tokens.items() if isinstance(raw_tokens, dict) else ():
         try:
             token = parse(data, int(number))
         except TokenError as error:

@@ -1,4 +1,4 @@
-"""By whose time a host's clock goes, as the service tells that sets it."""
+"""Probe that asks chronyd or systemd-timesyncd which NTP server the host's clock follows."""
 
 from __future__ import annotations
 
@@ -10,15 +10,16 @@ from pathlib import Path
 from strongbox.roles.common.host.system import printed
 
 _SYNCHRONIZED = "/run/systemd/timesync/synchronized"
-_LATE_S = 2 * 2048  # systemd-timesyncd asks every 2048 seconds at least
+_LATE_S = 2 * 2048  # systemd-timesyncd polls at least every 2048 seconds
 
 
 @dataclass
 class TimeSource:
-    """
-    :param keeper: the service that sets the clock; empty when none tells.
-    :param names: of the server by whose time it goes, as configured and by address; none while it
-        goes by nobody's.
+    """A host's time synchronization service and the NTP server that it follows.
+
+    :param keeper: the service that sets the clock; empty if none responds.
+    :param names: the server's configured name and its address; empty while the clock is not
+        synchronized.
     """
 
     keeper: str
@@ -26,27 +27,29 @@ class TimeSource:
 
 
 def time_source() -> TimeSource:
-    for keeper, ask in (("chronyd", _chrony), ("systemd-timesyncd", _timesyncd)):
+    for keeper, query_server in (("chronyd", _chrony), ("systemd-timesyncd", _timesyncd)):
         try:
-            return TimeSource(keeper, ask())
+            return TimeSource(keeper, query_server())
         except (OSError, subprocess.SubprocessError):
-            continue  # it is not there, or does not run
+            continue  # this service is not installed or not running
     return TimeSource("", [])
 
 
 def _chrony() -> list[str]:
-    said = [printed("chronyc", "-c", way, "tracking").strip().split(",") for way in ("-n", "-N")]
-    is_in_step = all(fields[-1] != "Not synchronised" for fields in said)
-    return list(dict.fromkeys(fields[1] for fields in said)) if is_in_step else []
+    reports = [
+        printed("chronyc", "-c", flag, "tracking").strip().split(",") for flag in ("-n", "-N")
+    ]
+    is_synchronized = all(fields[-1] != "Not synchronised" for fields in reports)
+    return list(dict.fromkeys(fields[1] for fields in reports)) if is_synchronized else []
 
 
 def _timesyncd() -> list[str]:
     printed("systemctl", "is-active", "systemd-timesyncd")
     names = ("ServerName", "ServerAddress")
-    said = printed("timedatectl", "show-timesync", *(f"--property={name}" for name in names))
-    found = dict(line.partition("=")[::2] for line in said.splitlines())
+    output = printed("timedatectl", "show-timesync", *(f"--property={name}" for name in names))
+    properties = dict(line.partition("=")[::2] for line in output.splitlines())
     last = Path(_SYNCHRONIZED)
-    is_in_step = last.exists() and time.time() - last.stat().st_mtime < _LATE_S
-    # Who is configured by address has it for a name too.
-    told = dict.fromkeys(found[name] for name in names if found.get(name))
-    return list(told) if is_in_step else []
+    is_synchronized = last.exists() and time.time() - last.stat().st_mtime < _LATE_S
+    # A server that is configured by address has that address as its name too.
+    server_names = dict.fromkeys(properties[name] for name in names if properties.get(name))
+    return list(server_names) if is_synchronized else []

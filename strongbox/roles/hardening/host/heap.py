@@ -1,4 +1,4 @@
-"""Whether the Java heap of a service could be written to a file."""
+"""Probe that reports whether a service's Java heap can be dumped to a file."""
 
 from __future__ import annotations
 
@@ -13,12 +13,13 @@ from strongbox.roles.common.host.system import lines, printed
 
 @dataclass(frozen=True)
 class Process:
-    """
-    :param pid: the service's process, 0 when there is none.
-    :param ptrace_scope: the kernel's; -1 when it has none.
-    :param dump: the folder of a dump is there.
-    :param process_kib: addresses that the process has, as its image takes that much.
-    :param exposed: why the folder counts as not encrypted; empty when it is.
+    """The state of a service's process and volume that decides whether a heap dump is possible.
+
+    :param pid: the service's process id, 0 if it is not running.
+    :param ptrace_scope: kernel.yama.ptrace_scope; -1 if the kernel lacks it.
+    :param dump: whether the heap dump directory already exists.
+    :param process_kib: the process's virtual size, which its core image needs on disk.
+    :param exposed: why the directory counts as unencrypted; empty if it is encrypted.
     """
 
     pid: int
@@ -30,12 +31,17 @@ class Process:
 
 
 def heap(unit: str, root: str, folder: str, guard: str) -> Process:
-    """:param guard: shell command that fails, and says why, when the folder is not encrypted."""
+    """Return the service's process id and size, the free space, and whether the dump would be
+    encrypted.
+
+    :param guard: shell command that fails, and prints the reason, if the directory is not
+        encrypted.
+    """
     pid = int(printed("systemctl", "show", "-P", "MainPID", unit))
     scope = lines("/proc/sys/kernel/yama/ptrace_scope")
     size = re.search(r"^VmSize:\s+(\d+)", "\n".join(lines(f"/proc/{pid}/status")), re.MULTILINE)
-    there = os.statvfs(root) if Path(root).exists() else None
-    said = subprocess.run(
+    filesystem = os.statvfs(root) if Path(root).exists() else None
+    guard_result = subprocess.run(
         ["sh", "-c", guard], stdout=subprocess.PIPE, stderr=subprocess.STDOUT, text=True,
         check=False, timeout=60,
     )  # fmt: skip
@@ -43,9 +49,9 @@ def heap(unit: str, root: str, folder: str, guard: str) -> Process:
         pid=pid,
         ptrace_scope=int(scope[0]) if scope else -1,
         dump=Path(folder).exists(),
-        free_kib=there.f_bavail * there.f_frsize // 1024 if there else 0,
+        free_kib=filesystem.f_bavail * filesystem.f_frsize // 1024 if filesystem else 0,
         process_kib=int(size[1]) if size else 0,
-        exposed=" ".join(said.stdout.split()) or "the start guard failed"
-        if said.returncode
+        exposed=" ".join(guard_result.stdout.split()) or "the start guard failed"
+        if guard_result.returncode
         else "",
     )

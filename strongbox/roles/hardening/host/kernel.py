@@ -1,4 +1,4 @@
-"""What a host's kernel does with memory."""
+"""Probe that reports a host's sysctls, swap, masked units and crash kernel."""
 
 from __future__ import annotations
 
@@ -18,10 +18,10 @@ _OPENS_AT_RANDOM = re.compile(r"\s*([^#\s]\S*)\s+\S+\s+/dev/u?random(\s|$)")
 
 @dataclass(frozen=True)
 class Swap:
-    """An active swap.
+    """An active swap device or file.
 
-    :param mapping: device-mapper's, as is ``uuid``; empty for anything else.
-    :param memory: it is a part of memory, compressed, and no disk is behind it.
+    :param mapping: its device-mapper name. Like ``uuid``, it is empty for other kinds of swap.
+    :param memory: it is zram without a backing disk.
     """
 
     path: str
@@ -33,13 +33,15 @@ class Swap:
 
 @dataclass(frozen=True)
 class Kernel:
-    """
-    :param sysctl: value of each kernel setting that there is.
-    :param available_kib: memory that could be had without swapping.
-    :param fstab: lines that name a swap, comments left out.
-    :param random: mappings that crypttab opens with a random key.
-    :param masked: units that can't be started, of those that were asked about.
-    :param crash_kernel: whether a kernel is loaded that saves all memory after a panic.
+    """The observed kernel settings that decide whether memory can reach a disk or another process.
+
+    :param sysctl: the value of each requested sysctl that this kernel has.
+    :param available_kib: the memory that is available without swapping.
+    :param fstab: the swap entries of /etc/fstab, without comments.
+    :param random: the mappings that crypttab opens with a random key.
+    :param masked: those of the requested systemd units that are masked.
+    :param crash_kernel: whether a crash kernel (kdump) is loaded, which saves all memory after a
+        panic.
     """
 
     sysctl: Mapping[str, str]
@@ -54,13 +56,13 @@ class Kernel:
 def kernel(keys: list[str], units: list[str]) -> Kernel:
     settings = {key: _SETTINGS / key.replace(".", "/") for key in keys}
     memory = dict(line.split(":") for line in lines("/proc/meminfo"))
-    opened = map(_OPENS_AT_RANDOM.match, lines(_CRYPTTAB))
+    random_key_matches = map(_OPENS_AT_RANDOM.match, lines(_CRYPTTAB))
     return Kernel(
         sysctl={key: path.read_text().strip() for key, path in settings.items() if path.exists()},
         available_kib=int(memory["MemAvailable"].split()[0]),
         swaps=tuple(map(swap, lines("/proc/swaps")[1:])),
         fstab=tuple(filter(_NAMES_SWAP.match, lines(_FSTAB))),
-        random=frozenset(found[1] for found in opened if found),
+        random=frozenset(entry[1] for entry in random_key_matches if entry),
         masked=frozenset(unit for unit in units if is_masked(_UNITS / unit)),
         crash_kernel=lines("/sys/kernel/kexec_crash_loaded") == ["1"],
     )
@@ -71,7 +73,7 @@ def swap(line: str) -> Swap:
     device = _BLOCK / Path(path).resolve().name
     if kind != "partition":
         return Swap(path, int(used))
-    name, uuid = ("".join(lines(device / "dm" / it)) for it in ("name", "uuid"))
+    name, uuid = ("".join(lines(device / "dm" / attribute)) for attribute in ("name", "uuid"))
     is_memory = device.name.startswith("zram") and lines(device / "backing_dev") in ([], ["none"])
     return Swap(path, int(used), name, uuid, is_memory)
 
@@ -81,6 +83,8 @@ def is_masked(unit: Path) -> bool:
 
 
 def in_force(configuration: str) -> dict[str, str]:
-    """Settings of a program of systemd's, as all its files together leave them."""
-    said = printed("systemd-analyze", "cat-config", configuration)
-    return dict(re.findall(r"^(\w+)[ \t]*=[ \t]*(.*?)[ \t]*$", said, re.MULTILINE))
+    """Return the effective settings of a systemd configuration file, merged with all its
+    drop-ins.
+    """
+    output = printed("systemd-analyze", "cat-config", configuration)
+    return dict(re.findall(r"^(\w+)[ \t]*=[ \t]*(.*?)[ \t]*$", output, re.MULTILINE))

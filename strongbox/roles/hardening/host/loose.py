@@ -1,4 +1,4 @@
-"""Which files have other owners or modes than they may."""
+"""Probe that finds files with wrong owners or permissions."""
 
 from __future__ import annotations
 
@@ -10,17 +10,19 @@ _MOST_NAMED = 20
 
 
 def loose(searches: list[list[str]]) -> list[str]:
-    """A few of what `find` finds with any of these arguments. Files come and go meanwhile, so it
-    says nothing of those that it did not find again."""
-    found = b""
+    """Run `find` with each argument list, and return up to 20 matching paths.
+
+    Errors are suppressed, because files can disappear during the search.
+    """
+    output = b""
     for arguments in searches:
-        words = ["find", *arguments, "-print0"]
-        with subprocess.Popen(words, stdout=subprocess.PIPE, stderr=subprocess.DEVNULL) as process:
+        argv = ["find", *arguments, "-print0"]
+        with subprocess.Popen(argv, stdout=subprocess.PIPE, stderr=subprocess.DEVNULL) as process:
             assert process.stdout
             pipe = process.stdout.fileno()
-            while found.count(b"\0") < _MOST_NAMED and (more := os.read(pipe, 1 << 16)):
-                found += more
+            while output.count(b"\0") < _MOST_NAMED and (chunk := os.read(pipe, 1 << 16)):
+                output += chunk
             process.kill()
-    # Names are the service's to choose, and end on the operator's terminal.
-    names = (name.decode(errors="replace") for name in found.split(b"\0")[:-1])
+    # The service controls these names, and they are printed on the operator's terminal.
+    names = (name.decode(errors="replace") for name in output.split(b"\0")[:-1])
     return ["".join(it if it.isprintable() else "?" for it in name) for name in names][:_MOST_NAMED]

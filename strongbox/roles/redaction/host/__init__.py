@@ -1,0 +1,1 @@
+"""The redaction role's probe of log retention, which runs on hosts."""

@@ -1,4 +1,4 @@
-"""How far a service's logs reach back."""
+"""Probe that reports how far back a service's log files reach."""
 
 from __future__ import annotations
 
@@ -7,16 +7,17 @@ import time
 from dataclasses import dataclass
 from pathlib import Path
 
-# As both log4j write ``%d``, in the host's own time.
+# The timestamp that both log4j versions write for ``%d``, in the host's local time.
 _TIME = re.compile(rb"\[(\d{4}-\d\d-\d\d \d\d:\d\d:\d\d),\d{3}\]")
 _HEAD = 65536
 
 
 @dataclass
 class Log:
-    """
-    :param closed: how many closed files of it are kept.
-    :param since: the time of its oldest line, in seconds since 1970.
+    """The number of rotated files of one log, and the time of its oldest line.
+
+    :param closed: the number of rotated files.
+    :param since: the time of the oldest line, in seconds since 1970.
     """
 
     closed: int
@@ -24,18 +25,20 @@ class Log:
 
 
 def logs(folder: str) -> dict[str, Log]:
-    """Those that have lines, by name."""
-    found = {}
+    """Return the rotated file count and oldest timestamp of each non-empty log in *folder*, by file
+    name.
+    """
+    histories = {}
     for current in Path(folder).glob("*.log"):
-        closed = {
+        rotated = {
             int(path.suffix[1:]): path
             for path in current.parent.glob(f"{current.name}.*")
             if path.suffix[1:].isdigit()
         }
-        oldest = closed[max(closed)] if closed else current
+        oldest = rotated[max(rotated)] if rotated else current
         with oldest.open("rb") as file:
-            begins = _TIME.search(file.read(_HEAD))
-        if begins:
-            at = time.strptime(begins[1].decode(), "%Y-%m-%d %H:%M:%S")
-            found[current.name] = Log(len(closed), time.mktime(at))
-    return found
+            timestamp = _TIME.search(file.read(_HEAD))
+        if timestamp:
+            at = time.strptime(timestamp[1].decode(), "%Y-%m-%d %H:%M:%S")
+            histories[current.name] = Log(len(rotated), time.mktime(at))
+    return histories

@@ -1,1 +1,3 @@
-"""Volumes that a host opens by itself at boot, with keys that custody unwraps for it."""
+"""Unattended unlocking of LUKS volumes at boot, with keys that a key service unwraps for
+the host.
+"""

@@ -1,4 +1,4 @@
-"""Lets a host open its volumes by itself at boot, or no longer."""
+"""Installs or removes the service that unlocks a host's LUKS volumes at boot."""
 
 from __future__ import annotations
 
@@ -8,8 +8,10 @@ from strongbox.roles.volumes.boot.operations import known_to_custody, listening,
 
 
 def install(service: files.KeyService) -> None:
-    """To be called before crypttab names the socket."""
-    if service.custody.by_identity:  # before the unit that names the identity
+    """Install and enable the boot unlock service. Call this before crypttab refers to its
+    socket.
+    """
+    if service.custody.by_identity:  # before the unit that loads the credential
         known_to_custody(
             name="Volumes: install the host credential for unlocking at boot", service=service
         )
@@ -17,7 +19,7 @@ def install(service: files.KeyService) -> None:
     managed_paths(
         name="Volumes: install the boot unlock service",
         wanted=files.wanted(service),
-        # A connection that is being served goes on.
+        # Restarting the socket does not interrupt a request that is being served.
         after=[
             "systemctl daemon-reload",
             "systemctl try-restart strongbox-key.socket",
@@ -28,5 +30,5 @@ def install(service: files.KeyService) -> None:
 
 
 def remove() -> None:
-    """To be called once crypttab names the socket no longer."""
+    """Remove the boot unlock service. Call this once crypttab no longer refers to its socket."""
     removed(name="Volumes: remove the boot unlock service")

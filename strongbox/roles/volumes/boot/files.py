@@ -1,7 +1,4 @@
-"""What lies on a host that opens its volumes by itself at boot.
-
-Pure: no pyinfra, no host.
-"""
+"""Renders the program, configuration and systemd units of the boot unlock service. Pure."""
 
 from __future__ import annotations
 
@@ -20,40 +17,40 @@ from strongbox.roles.common.systems import Need
 from strongbox.roles.custody.custodian import AtBoot
 from strongbox.roles.volumes import names
 
-#: What `key_service.py` runs with (python3-minimal has neither json nor http), and what opens
-#: volumes.
+#: Needed to run `key_service.py` (python3-minimal has neither json nor http) and to open volumes.
 PACKAGES = (Need.PYTHON, Need.CERTIFICATES, Need.CRYPTSETUP, Need.CRYPTTAB)
 #: The key field of a volume's line in crypttab. Its options must have ``_netdev``: otherwise
 #: sysinit.target waits for the volume, and the key service for sysinit.target.
 SOCKET = "/run/strongbox/key.sock"
 PROGRAM = "/usr/local/sbin/strongbox-key-service"
 CONFIG = "/etc/strongbox/key-service.json"
-#: What the host unwraps with: modules, and where custody knows it by one, an identity that systemd
-#: has sealed, beside the digest by which a run knows it.
+#: The modules with which the host unwraps keys. If the key service requires a host credential, that
+#: is sealed by systemd-creds, and its digest lets a run tell whether it is up to date.
 MODULES = "/usr/local/lib/strongbox-custody.zip"
 IDENTITIES = {kind: f"/etc/strongbox/key-service.{kind}" for kind in ("tpm2", "host")}
 IDENTITY_DIGEST = "/etc/strongbox/key-service.sha256"
-#: When custody refused that identity last; the service writes it.
+#: The service records here when the key service last rejected the host credential.
 REFUSED = "/run/strongbox/refused"
 SOCKET_UNIT = "/etc/systemd/system/strongbox-key.socket"
 SERVICE_UNIT = "/etc/systemd/system/strongbox-key@.service"
-#: Links that `systemctl enable` makes. Debian does not enable the target by itself, and without it
-#: nothing opens a volume that no mount asks for.
+#: Links that `systemctl enable` creates. Debian does not enable the target by default, and without
+#: it a volume is opened only if a mount requires it.
 ENABLED = "/etc/systemd/system/sockets.target.wants/strongbox-key.socket"
 TARGET_ENABLED = "/etc/systemd/system/multi-user.target.wants/remote-cryptsetup.target"
-#: What the service authenticates a header with.
+#: The modules with which the service authenticates a LUKS header.
 PIN_MODULES = tuple(f"strongbox.roles.volumes.{name}" for name in ("pin", "token", "names"))
 _HERE = Path(__file__).parent
 
 
 @dataclass(frozen=True)
 class KeyService:
-    """
-    :param host: as in the encryption context: the host's `common_hostname`.
-    :param volumes: name -> declared device of each of its LUKS volumes.
-    :param identity: file on the operator's machine with what that custody knows the host by.
-    :param sealed_by: what alone opens it on the host: ``tpm2`` or ``host``, as `systemd-creds` has
-        them.
+    """The configuration of one host's boot unlock service.
+
+    :param host: the host's `common_hostname`, as used in the encryption context.
+    :param volumes: the declared device of each LUKS volume, by volume name.
+    :param identity: file on the operator's machine with the host's credential for the key service.
+    :param sealed_by: the `systemd-creds` key that seals the credential on the host: ``tpm2`` or
+        ``host``.
     """
 
     cluster: str
@@ -71,14 +68,15 @@ class KeyService:
 def packages(service: KeyService) -> Sequence[str]:
     if not service.custody.by_identity:
         return (*PACKAGES, *service.custody.packages)
-    # systemd loads the TPM's libraries, and does not ask for their packages.
+    # systemd loads the TPM libraries at run time, but does not depend on their packages.
     tpm = (Need.TPM,) if service.sealed_by == "tpm2" else ()
     return (*PACKAGES, *service.custody.packages, Need.SEAL, *tpm)
 
 
 def wanted(service: KeyService) -> list[ManagedDirectory | ManagedFile]:
-    """Folders and files in the order in which they must be written: the program comes after what it
-    needs."""
+    """Return the boot unlock service's directories and files in write order: the program after its
+    dependencies.
+    """
     identity = f"\nLoadCredentialEncrypted=identity:{service.sealed}\n"
     return [
         ManagedDirectory("/etc/strongbox", "root", "root", "755"),
@@ -91,13 +89,15 @@ def wanted(service: KeyService) -> list[ManagedDirectory | ManagedFile]:
 
 
 def identity_digest(service: KeyService, content: bytes) -> ManagedFile:
-    """Written once the host has this identity."""
+    """Return the file with the SHA-256 of the host credential. It is written after the credential
+    is installed.
+    """
     text = f"{hashlib.sha256(content).hexdigest()}\n"
     return ManagedFile(IDENTITY_DIGEST, text.encode(), "root", "root", "600")
 
 
 def trial(service: KeyService, content: bytes) -> str:
-    """What `try_identity.py` reads."""
+    """Return the JSON that `try_identity.py` reads on stdin to test a host credential."""
     return json.dumps(
         {
             "cluster": service.cluster,
@@ -116,9 +116,9 @@ def _unit(path: str, more: str = "") -> ManagedFile:
 
 
 def _modules(custody: AtBoot) -> bytes:
-    """A zip file that Python imports them from, the same for the same modules."""
+    """Return a reproducible, importable zip file of the modules that unwrap keys and check pins."""
     modules = (*custody.modules, *PIN_MODULES)
-    names = {
+    members = {
         "/".join(module.split(".")[:depth]) + "/__init__.py": b""
         for module in modules
         for depth in range(1, module.count(".") + 1)
@@ -126,15 +126,16 @@ def _modules(custody: AtBoot) -> bytes:
     root = Path(strongbox.__file__).parent.parent
     for module in modules:
         name = f"{module.replace('.', '/')}.py"
-        names[name] = (root / name).read_bytes()
-    packed = io.BytesIO()
-    with zipfile.ZipFile(packed, "w") as file:
-        for name, content in sorted(names.items()):
+        members[name] = (root / name).read_bytes()
+    buffer = io.BytesIO()
+    with zipfile.ZipFile(buffer, "w") as file:
+        for name, content in sorted(members.items()):
             file.writestr(zipfile.ZipInfo(name), content)
-    return packed.getvalue()
+    return buffer.getvalue()
 
 
 def _by_module(custody: AtBoot) -> dict[str, object]:
+    """Return the key service's scheme, Python module and settings for a JSON configuration."""
     return {
         "scheme": custody.scheme,
         "module": custody.modules[0],
@@ -155,21 +156,24 @@ def _config(service: KeyService) -> bytes:
     return (json.dumps(data, indent=2, sort_keys=True) + "\n").encode()
 
 
-#: What is the service's alone.
+#: Paths that belong to the boot unlock service only, and are removed with it.
 OWN_PATHS = (
     PROGRAM, CONFIG, MODULES, *IDENTITIES.values(), IDENTITY_DIGEST,
     SERVICE_UNIT, SOCKET_UNIT, ENABLED, SOCKET, REFUSED,
 )  # fmt: skip
-#: All that tells whether the service is there; `is_listening` and `remains` read it.
+#: Paths that show whether the service is installed; read by `is_listening` and `remains`.
 STATE_PATHS = (*OWN_PATHS, TARGET_ENABLED)
 
 
 def is_listening(seen: Mapping[str, PathState]) -> bool:
-    """Whether systemd listens now and will after a reboot."""
+    """Return whether systemd listens on the boot unlock socket now, and will after a reboot."""
     enabled = all(seen[path].kind is Kind.LINK for path in (ENABLED, TARGET_ENABLED))
     return enabled and seen[SOCKET].kind is Kind.OTHER
 
 
 def remains(seen: Mapping[str, PathState]) -> list[str]:
-    """What is left of the service. The target stays enabled: others may count on it."""
+    """Return the paths of the boot unlock service that exist on the host.
+
+    remote-cryptsetup.target is not among them: it stays enabled, as other software may rely on it.
+    """
     return [path for path in OWN_PATHS if seen[path].kind is not Kind.ABSENT]

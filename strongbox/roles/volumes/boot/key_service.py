@@ -1,17 +1,18 @@
 #!/usr/bin/python3 -I
-"""strongbox-key-service: gives systemd-cryptsetup the key of a volume, unwrapped by custody.
+"""strongbox-key-service: unwraps a volume's machine key at boot and passes it to
+systemd-cryptsetup.
 
-Runs on hosts, as root, with Python's standard library. systemd starts one for each connection to
-/run/strongbox/key.sock and hands it over as standard input. The address that the connection comes
-from ends with the name of the mapping to open (crypttab(5)). The wrapped key is in a LUKS2 token on
-the disk itself. Each kind of custody comes as modules, and unwraps it for this host. No key is
-unwrapped for a header that does not match its pin (`strongbox.roles.volumes.pin`).
+Runs on hosts, as root, with Python's standard library. systemd starts one instance for each
+connection to /run/strongbox/key.sock and passes the connection as standard input. The peer's
+address ends with the name of the mapping to open (crypttab(5)). The wrapped key is in a LUKS2 token
+on the disk itself. Each kind of key service (custody) provides modules that unwrap it for this
+host. No key is unwrapped for a header that does not match its pin (`strongbox.roles.volumes.pin`).
 
-While custody is away, denies or cannot use its key, it tries again and lets systemd-cryptsetup
-wait: ending without a key would make the mount fail, and nothing would start it again. It writes
-one line to the journal each time the reason changes.
+While the key service is unreachable, denies access or cannot use its key, this program retries and
+lets systemd-cryptsetup wait: exiting without a key would fail the mount, and nothing would start it
+again. It writes one line to the journal each time the reason changes.
 
-Exit codes: 0 key delivered, or nobody waits for it any more; 1 refused.
+Exit codes: 0 key delivered, or systemd-cryptsetup stopped waiting; 1 refused.
 """
 
 from __future__ import annotations
@@ -41,10 +42,11 @@ from typing import Any, TypeVar
 
 CONFIG = "/etc/strongbox/key-service.json"
 MODULES = "/usr/local/lib/strongbox-custody.zip"
-IDENTITY = "identity"  # as the unit calls it
-#: When custody let nobody in with this host's identity, for the services of its other volumes too.
+IDENTITY = "identity"  # the credential's name in the systemd unit
+#: Records that the key service rejected the host credential; shared by the instances for all
+#: volumes.
 REFUSED = "/run/strongbox/refused"
-# Vault locks who is wrong five times, by default for 15 minutes after the last one.
+# Vault locks a client out after five failed logins, by default for 15 minutes after the last one.
 _REFUSED_S = 16 * 60
 _PEER = re.compile(rb"\0[0-9a-f]{1,16}/cryptsetup/([A-Za-z0-9_.-]{1,64})")
 _MCL_CURRENT, _MCL_FUTURE = 1, 2
@@ -53,31 +55,38 @@ T = TypeVar("T")
 
 
 class Refused(Exception):
-    """No key, and waiting would not change that; one line with what to do."""
+    """The key cannot be delivered, and retrying would not help. The message is one line with the
+    fix.
+    """
 
 
 class Unavailable(Exception):
-    """No key now; trying again may help. The text is the reason, the same for the same cause."""
+    """The key cannot be delivered now, but a retry may succeed. The same cause always gives the
+    same message.
+    """
 
 
 class Gone(Exception):
-    """Nobody waits for the key any more."""
+    """systemd-cryptsetup has closed the connection and no longer waits for the key."""
 
 
 @dataclass(frozen=True)
 class Volume:
+    """The name and block device of a volume that is unlocked at boot."""
+
     name: str
     device: str
 
 
 @dataclass(frozen=True)
 class Config:
-    """``/etc/strongbox/key-service.json``.
+    """The content of ``/etc/strongbox/key-service.json``.
 
-    :param volumes: mapping name -> volume.
-    :param custody: the module that unwraps, of which scheme, and its settings.
-    :param retry_first_s: the first wait; each further one is twice as long.
-    :param pins: with `declared`, other paths than the usual ones.
+    :param volumes: the volumes, by device-mapper name.
+    :param custody: the module that unwraps keys, its scheme and its settings.
+    :param retry_first_s: the first retry delay; it doubles with each failure.
+    :param pins: overrides the directory of the pins.
+    :param declared: overrides the path of the host's list of volumes.
     """
 
     cluster: str
@@ -91,7 +100,7 @@ class Config:
 
 
 def log(level: int, text: str) -> None:
-    """One line to the journal, which takes ``<N>`` for its priority (sd-daemon(3))."""
+    """Write one line to the journal, with the priority as a ``<N>`` prefix (sd-daemon(3))."""
     print(f"<{level}>{text}", file=sys.stderr, flush=True)
 
 
@@ -99,7 +108,10 @@ ERROR, WARNING, INFO = 3, 4, 6
 
 
 def load_config(path: str) -> Config:
-    """:raises Refused: when someone else could have written it, or it is not as it should be."""
+    """Read the service's JSON configuration.
+
+    :raises Refused: if the file is missing, damaged, another user's, or accessible to others.
+    """
     try:
         with Path(path).open("rb") as file:
             status = os.fstat(file.fileno())
@@ -116,7 +128,7 @@ def load_config(path: str) -> Config:
                 str(mapping): Volume(str(item["name"]), str(item["device"]))
                 for mapping, item in data["volumes"].items()
             },
-            # Earlier releases knew AWS KMS without a module.
+            # Earlier releases supported only AWS KMS, and named no module.
             custody=data.get("custody")
             or {
                 "scheme": "aws-kms",
@@ -141,33 +153,35 @@ def load_config(path: str) -> Config:
 
 
 def asked_for(connection: socket.socket) -> str:
-    """The mapping that systemd-cryptsetup wants to open.
+    """Return the name of the device-mapper mapping that systemd-cryptsetup wants to open.
 
-    :raises Refused: when the other side is not root's, or not systemd-cryptsetup.
+    :raises Refused: if the peer is not root, or not systemd-cryptsetup.
     """
-    packed = connection.getsockopt(socket.SOL_SOCKET, socket.SO_PEERCRED, struct.calcsize("3i"))
-    pid, uid, _ = struct.unpack("3i", packed)
+    credentials = connection.getsockopt(
+        socket.SOL_SOCKET, socket.SO_PEERCRED, struct.calcsize("3i")
+    )
+    pid, uid, _ = struct.unpack("3i", credentials)
     if uid != os.geteuid():
         raise Refused(
             f"user {uid} asked for a key: only root may request machine keys; if this is "
             f"unexpected, investigate that user's process {pid}, which sent the request"
         )
     address = connection.getpeername()
-    found = _PEER.fullmatch(address) if isinstance(address, bytes) else None
-    if not found:
+    peer_match = _PEER.fullmatch(address) if isinstance(address, bytes) else None
+    if not peer_match:
         raise Refused(
             "the request names no volume: only systemd-cryptsetup may request a key; to open a "
             "volume by hand, run deploys/unlock.py"
         )
-    return found[1].decode()
+    return peer_match[1].decode()
 
 
 def read_metadata(device: str) -> Any:
-    """Returns the metadata of the device's LUKS2 header.
+    """Return the JSON metadata of the device's LUKS2 header.
 
-    :raises Unavailable: when the device is not there or cannot be read.
+    :raises Unavailable: if the device does not exist or cannot be read.
     """
-    # A header that is being written is not read half: cryptsetup waits for its writer.
+    # cryptsetup waits for a concurrent writer, so a half-written header is never read.
     command = ["cryptsetup", "luksDump", "--dump-json-metadata", "--", device]
     environment = {"PATH": "/usr/sbin:/usr/bin:/sbin:/bin", "LC_ALL": "C"}
     try:
@@ -189,7 +203,9 @@ def read_metadata(device: str) -> Any:
 
 
 def authenticate(metadata: Any, volume: Volume, config: Config) -> None:
-    """:raises Refused: unless the header matches its pin, or an earlier release left it none."""
+    """Raise `Refused` unless the LUKS header matches its pin, or is from a release that wrote no
+    pins.
+    """
     pin = importlib.import_module("strongbox.roles.volumes.pin")
     names = importlib.import_module("strongbox.roles.volumes.names")
     path = Path(
@@ -214,28 +230,29 @@ def authenticate(metadata: Any, volume: Volume, config: Config) -> None:
 
 
 def tokens(volume: Volume, config: Config) -> list[Any]:
-    """Returns the wrapped machine keys of an authentic header, the latest first.
+    """Authenticate the volume's LUKS header and return its wrapped machine keys, the newest first.
 
-    While a key is rotated there are two, and each opens the volume.
+    During a key rotation there are two, and each opens the volume.
 
-    :raises Unavailable, Refused:
+    :raises Unavailable: if the header cannot be read.
+    :raises Refused: if the header is not authentic or has no wrapped key.
     """
     token = importlib.import_module("strongbox.roles.volumes.token")
     metadata = read_metadata(volume.device)
     authenticate(metadata, volume, config)
-    found = [item.wrapped for item in token.seen(metadata).bound(token.Purpose.VOLUME)]
-    if not found:
+    wrapped_keys = [item.wrapped for item in token.seen(metadata).bound(token.Purpose.VOLUME)]
+    if not wrapped_keys:
         raise Refused(
             f"{volume.device} has no wrapped key in its LUKS2 tokens: use deploys/unlock.py, which "
             "opens the volume or prints the fix"
         )
-    return found
+    return wrapped_keys
 
 
 def unwrapping(config: Config) -> Callable[[Volume], bytes]:
-    """What gives the key of a volume.
+    """Return a function that unwraps a volume's machine key through the configured key service.
 
-    It raises `Unavailable` when trying again may help, and `Refused` when it would not.
+    That function raises `Unavailable` if a retry may help, and `Refused` if it would not.
     """
     sys.path.insert(0, config.custody.get("modules", MODULES))
     protocol = importlib.import_module("strongbox.roles.custody.protocol")
@@ -243,17 +260,17 @@ def unwrapping(config: Config) -> Callable[[Volume], bytes]:
     identity = Path(os.environ.get("CREDENTIALS_DIRECTORY", ""), IDENTITY)
     scheme = config.custody["scheme"]
 
-    def by_custody(volume: Volume) -> bytes:
+    def unwrap_with_login_limit(volume: Volume) -> bytes:
         if not identity.exists():
-            return unwrapped(volume)
+            return unwrap_machine_key(volume)
         return sparingly(
-            partial(unwrapped, volume),
+            partial(unwrap_machine_key, volume),
             protocol.LoginRefused,
             Path(config.custody.get("refused", REFUSED)),
             hashlib.sha256(identity.read_bytes()).hexdigest(),
         )
 
-    def made() -> Any:
+    def create_custody() -> Any:
         try:
             return module.at_boot(config.custody["settings"], str(identity))
         except (KeyError, TypeError, ValueError):
@@ -261,7 +278,7 @@ def unwrapping(config: Config) -> Callable[[Volume], bytes]:
                 "the configuration of the boot unlock service is damaged: run deploys/site.py"
             ) from None
 
-    def unwrapped(volume: Volume) -> bytes:
+    def unwrap_machine_key(volume: Volume) -> bytes:
         context = protocol.KeyContext(config.cluster, config.host, volume.name, "volume")
         usable = [wrapped for wrapped in tokens(volume, config) if wrapped.scheme == scheme]
         if not usable:
@@ -272,7 +289,7 @@ def unwrapping(config: Config) -> Callable[[Volume], bytes]:
         reasons = []
         for wrapped in usable:
             try:
-                custody = made()
+                custody = create_custody()
                 key: bytes = custody.unwrap(wrapped, context)
             except protocol.LoginRefused:
                 raise
@@ -280,17 +297,21 @@ def unwrapping(config: Config) -> Callable[[Volume], bytes]:
                 reasons.append(str(error))
             else:
                 return key
-        # Whoever runs the platform can mend each of them, but for another volume's token.
+        # The platform's administrator can fix any of these errors, except a token of another
+        # volume.
         raise Unavailable(reasons[0])
 
-    return by_custody
+    return unwrap_with_login_limit
 
 
 def sparingly(attempt: Callable[[], T], refusal: type[Exception], note: Path, identity: str) -> T:
-    """One attempt at a time on this host, and none soon after custody has refused its identity.
+    """Call *attempt* under a host-wide lock, unless the key service recently rejected the host
+    credential.
 
-    :param note: a file in which those that come later find that.
-    :param identity: a digest of it.
+    :param refusal: the exception that means a rejected login.
+    :param note: the lock file, which also records the rejection for later callers.
+    :param identity: a digest of the credential.
+    :raises Unavailable: if the login is rejected, or was in the last 16 minutes.
     """
     with note.open("a") as lock:
         fcntl.flock(lock, fcntl.LOCK_EX)
@@ -311,9 +332,9 @@ def sparingly(attempt: Callable[[], T], refusal: type[Exception], note: Path, id
 
 
 def persist(attempt: Callable[[], T], name: str, config: Config, connection: socket.socket) -> T:
-    """Tries until it works; says why not, once for each reason.
+    """Call *attempt* until it no longer raises `Unavailable`. Log the reason whenever it changes.
 
-    :raises Gone: when the other side has closed the connection.
+    :raises Gone: if systemd-cryptsetup closes the connection meanwhile.
     """
     reason, failures = "", 0
     while True:
@@ -330,15 +351,18 @@ def persist(attempt: Callable[[], T], name: str, config: Config, connection: soc
         wait_s = min(config.retry_max_s, config.retry_first_s * 2 ** min(failures, 30))
         failures += 1
         poll = select.poll()
-        # Only the close of both directions: systemd-cryptsetup shuts its sending one at once.
+        # Wake only when both directions close: systemd-cryptsetup shuts down its sending side at
+        # once.
         poll.register(connection, 0)
-        # Hosts that lost KMS together must not come back to it together.
+        # Jitter, so that hosts that lost the key service together do not all retry together.
         if poll.poll(wait_s * random.uniform(0.5, 1) * 1000):
             raise Gone
 
 
 def keep_off_swap() -> None:
-    """Best effort here; the unit forbids swap too."""
+    """Try to lock the process's memory so that keys cannot be swapped out. The unit forbids swap
+    too.
+    """
     if ctypes.CDLL(None, use_errno=True).mlockall(_MCL_CURRENT | _MCL_FUTURE) != 0:
         log(
             WARNING,

@@ -1,4 +1,6 @@
-"""Has systemd listen for those who want a volume's key, or ends that; hands a host its identity."""
+"""pyinfra operations that install the host credential, and enable or remove the boot unlock
+service.
+"""
 
 from __future__ import annotations
 
@@ -30,9 +32,9 @@ rm -f {shlex.join(files.OWN_PATHS)}
 systemctl daemon-reload"""
 _TRIAL = programs.command(Path(__file__).with_name("try_identity.py"), 120)
 
-# No file has it in the clear, not for a moment. The TPM gives it out whatever was booted, as an
-# update of Secure Boot's lists would keep the host down: register 16 is for debugging and never
-# changes. What is bound to none, systemd 252 does not open again.
+# The credential is never written to a file in plaintext. The TPM releases it whatever was booted,
+# because an update of the Secure Boot lists would otherwise keep the host down: PCR 16 is for
+# debugging and never changes. systemd 252 cannot decrypt a credential that is bound to no PCR.
 _SEAL = """\
 given=$(cat); [ ${{#given}} = {size} ] || {{ \
 echo "$(uname -n): the host credential was truncated in transit: run again" >&2; exit 1; }}
@@ -46,18 +48,20 @@ echo "$(uname -n): the host credential could not be sealed with '{by}' \
 
 @operation()
 def known_to_custody(service: files.KeyService) -> Commands:
-    """
-    Gives the host what its custody knows it by, sealed so that no copy of its disks has it.
+    """Install the host's credential for the key service, sealed with systemd-creds.
 
-    The host tries it first: custody may let in only hosts, and judges those as they come.
+    Sealed by the TPM, it cannot be read from a copy of the host's disks. The host itself tests the
+    credential first, because the key service may accept logins from hosts only.
 
-    + service: names the file on this machine; without it a host keeps what it has
+    + service: names the credential file on this machine; without it, the host keeps its own
     """
-    seen = observed((service.sealed, files.IDENTITY_DIGEST))
-    # Earlier releases sealed whatever a file had.
-    is_empty = seen[files.IDENTITY_DIGEST].sha256 == files.identity_digest(service, b"").sha256
-    there = seen[service.sealed].kind is Kind.FILE and not is_empty
-    if there and not (service.identity and Path(service.identity).expanduser().exists()):
+    path_states = observed((service.sealed, files.IDENTITY_DIGEST))
+    # Earlier releases sealed the file's content even if it was empty.
+    is_empty = (
+        path_states[files.IDENTITY_DIGEST].sha256 == files.identity_digest(service, b"").sha256
+    )
+    is_installed = path_states[service.sealed].kind is Kind.FILE and not is_empty
+    if is_installed and not (service.identity and Path(service.identity).expanduser().exists()):
         host.noop("the host credential is installed")
         return
     try:
@@ -70,13 +74,15 @@ def known_to_custody(service: files.KeyService) -> Commands:
         file = Path(service.identity).expanduser()
         content = secret_source.from_file(file, "identity")
         digest = files.identity_digest(service, content)
-        if there and seen[digest.path].sha256 == digest.sha256:
+        if is_installed and path_states[digest.path].sha256 == digest.sha256:
             host.noop("the host credential is up to date")
             return
         service.custody.check(str(file))
     except (SecretError, CustodyError) as error:
-        why = "; the host has an empty credential, so its volumes would stay closed after a reboot"
-        raise refuse(f"{error}{why if is_empty else ''}") from None
+        consequence = (
+            "; the host has an empty credential, so its volumes would stay closed after a reboot"
+        )
+        raise refuse(f"{error}{consequence if is_empty else ''}") from None
     changing(f"{service.sealed}: write the sealed host credential")
     yield StringCommand(_TRIAL, _stdin=files.trial(service, content))
     yield sealing(service, content)
@@ -84,14 +90,17 @@ def known_to_custody(service: files.KeyService) -> Commands:
 
 
 def sealing(service: files.KeyService, content: bytes) -> StringCommand:
-    given = base64.b64encode(content).decode()
-    script = _SEAL.format(path=service.sealed, by=service.sealed_by, size=len(given))
-    return StringCommand(script, _stdin=given)
+    """Return the command that seals the host credential with systemd-creds. The credential travels
+    on stdin.
+    """
+    encoded = base64.b64encode(content).decode()
+    script = _SEAL.format(path=service.sealed, by=service.sealed_by, size=len(encoded))
+    return StringCommand(script, _stdin=encoded)
 
 
 @operation()
 def listening() -> Commands:
-    """Has systemd listen for systemd-cryptsetup, now and after each boot."""
+    """Enable and start the socket on which systemd-cryptsetup requests keys."""
     if files.is_listening(observed(files.STATE_PATHS)):
         host.noop("the boot unlock socket is listening")
         return
@@ -104,11 +113,11 @@ def listening() -> Commands:
 
 @operation()
 def removed() -> Commands:
-    """Removes the key service; refuses while a volume is opened through it."""
-    rest = files.remains(observed(files.STATE_PATHS))
-    if not rest:
+    """Remove the boot unlock service. Fails while /etc/crypttab still refers to its socket."""
+    installed_paths = files.remains(observed(files.STATE_PATHS))
+    if not installed_paths:
         host.noop("the boot unlock service is not installed")
         return
-    for path in rest:
+    for path in installed_paths:
         changing(f"{path}: remove")
     yield StringCommand(_REMOVE)

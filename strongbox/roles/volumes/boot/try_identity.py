@@ -1,7 +1,8 @@
-"""Whether custody knows this host by an identity, and would unwrap its keys; before it is sealed.
+"""Tests that the key service accepts a host credential and would unwrap the host's keys.
 
-Runs on hosts, see `roles.common.programs`, as `key_service.py` will with what is given on standard
-input: JSON, its modules and the identity in base64.
+Runs on hosts (see `roles.common.programs`) before the credential is sealed, and logs in as
+`key_service.py` will. Standard input is JSON, with the custody modules and the credential in
+base64.
 """
 
 from __future__ import annotations
@@ -16,15 +17,18 @@ from strongbox.roles.common.peer import in_memory
 
 
 def main() -> None:
-    given = json.load(sys.stdin)
-    modules, identity = (base64.b64decode(given[name]) for name in ("modules", "identity"))
-    with in_memory(modules) as path, in_memory(identity) as known_by:
+    request = json.load(sys.stdin)
+    modules, identity = (base64.b64decode(request[name]) for name in ("modules", "identity"))
+    with in_memory(modules) as path, in_memory(identity) as credential_path:
         sys.path.insert(0, path)
-        try_out(given, known_by)
+        try_out(request, credential_path)
 
 
 def try_out(given: dict[str, Any], identity: str) -> None:
-    """:param identity: path of a file that nobody else has."""
+    """Exit with an error message unless the key service would unwrap keys for this credential.
+
+    :param identity: path of a private in-memory file with the credential.
+    """
     protocol = importlib.import_module("strongbox.roles.custody.protocol")
     module = importlib.import_module(given["module"])
     context = protocol.KeyContext(given["cluster"], given["host"], given["volume"], "volume")

@@ -1,6 +1,7 @@
-"""A disk: what is on it and who uses it, and what every step that changes it has in common.
+"""Inspects a block device's content and users, and provides the helpers for steps that change one.
 
-Runs on hosts, see `roles.common.programs`. Looking writes to no device; what cannot be read raises.
+Runs on hosts, see `roles.common.programs`. Inspection writes to no device, and raises an error for
+anything that it cannot read.
 """
 
 from __future__ import annotations
@@ -26,20 +27,21 @@ from strongbox.roles.volumes.luks2 import AREA, AREAS, Header, Luks, copies_of, 
 from strongbox.roles.volumes.pin import DECLARED
 
 MIB = 1 << 20
-#: Bytes before a LUKS2 volume's data; behind them lies the mark of a formatting.
+#: Bytes before a LUKS2 volume's data. The marker of an unfinished format is written at this offset.
 HEAD = 16 * MIB
 MARK = "strongbox formatting "
 FSTAB, CRYPTTAB = "/etc/fstab", "/etc/crypttab"
 BLOCK = ["# strongbox volumes: begin", "# strongbox volumes: end"]
 #: Kinds of devices that can become a volume.
 KINDS = frozenset({"disk", "part", "lvm", "multipath", "loop"})
-#: What a program ends with besides 0 and 1.
+#: Exit statuses of the host programs, besides 0 and 1.
 WRONG_KEY, CHANGED, BUSY = 2, 3, 4
-#: What blkid ends with when it finds nothing, and when it finds several things.
+#: blkid's exit statuses for no signature and for several conflicting ones.
 NOTHING, SEVERAL = 2, 8
-#: cryptsetup tries the tokens of other programs first, and succeeds then whatever key it is given.
+#: Without this, cryptsetup tries other programs' tokens first, and can succeed with a wrong key.
 ONLY_THIS_KEY = ("--token-type", "strongbox-none")
-#: Goes before a cryptsetup that reads a file. SELinux would move it to a domain that may not.
+#: Prefix for a cryptsetup command that reads a file. SELinux would otherwise move it to a domain
+#: that may not.
 WITH_FILES = ("setpriv", "--no-new-privs")
 _PIECE = 1 << 16
 _DEVICES = Path("/sys/class/block")
@@ -48,7 +50,9 @@ _MADE_BY = {"LVM": "lvm", "mpath": "multipath"}
 
 @dataclass(frozen=True)
 class OpenMapping:
-    """An open device-mapper device of the volume's name. Devices by their kernel names."""
+    """An open device-mapper device with a volume's mapping name. Devices are given by their kernel
+    names.
+    """
 
     kernel: str
     uuid: str
@@ -63,8 +67,13 @@ class OpenMapping:
 
 @dataclass(frozen=True)
 class MountPoint:
-    """``state``: absent, empty, full, mounted, link or file. ``source``: kernel name of what is
-    mounted; ``conflict``: files that name the mount point or the mapping outside our block."""
+    """The observed state of a volume's mount point.
+
+    :param state: absent, empty, full, mounted, link or file.
+    :param source: kernel name of the mounted device.
+    :param conflict: the files (fstab, crypttab) that name the mount point or mapping outside
+        strongbox's block.
+    """
 
     state: str = "absent"
     source: str = ""
@@ -74,14 +83,17 @@ class MountPoint:
 
 @dataclass(frozen=True)
 class Seen:
-    """All that a host tells of one declared device.
+    """The observed state of one declared block device.
 
-    ``kernel`` is the name under which the kernel has it, empty when there is no such device;
-    ``children`` are its partitions, and holders and mounts are theirs too. ``listed`` are files in
-    which it is named (fstab, crypttab, mdstat). ``exclusive`` is whether nobody has it open.
-    ``blkid`` is as in `Disk.probe`. ``head_zero`` and ``tail_zero`` are None when that was not
-    looked at, as other signs say already that the device is not empty; ``mark`` is the UUID of a
-    volume whose formatting began here. ``unknown`` names what could not be read.
+    :param kernel: its kernel name; empty if the device does not exist.
+    :param children: its partitions. Their holders and mounts count as the device's.
+    :param listed: the files that refer to it (fstab, crypttab, mdstat).
+    :param exclusive: whether it could be opened exclusively, so that nothing else uses it.
+    :param blkid: blkid's exit status; see `Disk.probe`.
+    :param head_zero: whether the first 16 MiB are zero. Like ``tail_zero`` (samples of the rest),
+        it is None if not read because the device is already known not to be empty.
+    :param mark: the UUID of a volume whose formatting began on this device.
+    :param unknown: the errors that prevented the inspection.
     """
 
     kernel: str = ""
@@ -111,31 +123,34 @@ class Seen:
     unknown: tuple[str, ...] = ()
 
     def is_blank(self, but_for: str = "") -> bool:
-        """Whether there is no signature on it, and nothing but zeros where it was looked.
+        """Return whether the device has no signature, and only zeros in the sampled blocks.
 
-        :param but_for: the UUID of a volume, whose formatting began here and came no further.
+        :param but_for: require the marker of this volume UUID instead, left by a format that was
+            interrupted before it wrote a header. The header area need not be zero then.
         """
-        nothing = self.blkid == NOTHING and not self.children and not self.signatures
+        has_no_signature = self.blkid == NOTHING and not self.children and not self.signatures
         is_begun = bool(but_for or self.head_zero) and self.mark == but_for
-        return nothing and is_begun and self.tail_zero is True
+        return has_no_signature and is_begun and self.tail_zero is True
 
     def is_new(self, uuid: str, label: str) -> bool:
-        """Whether it is that volume, which never had a file system, as its label says."""
-        found = self.luks or Luks("")
-        is_whole = not self.children and not found.damaged and found.torn != "first"
+        """Return whether the device has an intact LUKS header with this UUID and the label of an
+        unfinished volume.
+        """
+        luks = self.luks or Luks("")
+        is_whole = not self.children and not luks.damaged and luks.torn != "first"
         is_first = (self.blkid, self.type) == (0, "crypto_LUKS")
-        first = self.header.first or found
-        names = {(found.uuid, found.label), (first.uuid, first.label)}
+        first = self.header.first or luks
+        names = {(luks.uuid, luks.label), (first.uuid, first.label)}
         return is_whole and is_first and names == {(uuid, label)}
 
 
 @dataclass(frozen=True)
 class Looked:
-    """What a host tells of its declared volumes.
+    """The observed state of all declared volumes of a host.
 
-    ``verified_ebs`` are ids of EBS volumes that were verified there to be encrypted; ``blocks`` are
-    the lines that are ours in fstab and crypttab, by the file's path. ``blind`` is a new host,
-    which cannot look before it has Python.
+    :param verified_ebs: ids of the EBS volumes that the host records as verified to be encrypted.
+    :param blocks: strongbox's own lines in fstab and crypttab, by file path.
+    :param blind: the host is new, and cannot be probed until it has Python.
     """
 
     volumes: Mapping[str, Seen]
@@ -144,12 +159,16 @@ class Looked:
     blind: bool = False
 
     def of(self, volume: str) -> Seen:
+        """Return the observed state of a volume's disk, marked as unknown if it was not
+        inspected.
+        """
         return self.volumes.get(volume, Seen(unknown=("it was not inspected",)))
 
 
 class Disk:
-    """
-    :param name: of a block device; refusals name it so.
+    """A block device on this host, with methods to inspect, read and change it.
+
+    :param name: the device's path, as it appears in error messages.
     """
 
     def __init__(self, name: str) -> None:
@@ -162,30 +181,30 @@ class Disk:
         return Path(self.path).is_block_device()
 
     def look(self, samples: int) -> Seen:
-        """All about the device itself.
+        """Return the device's observed state, without that of its mapping and mount point.
 
-        :param samples: how many blocks are read behind the head of one that seems to be empty.
+        :param samples: how many blocks to read beyond the header area of a device that seems empty.
         """
         if not self.is_there:
             return Seen()
         children = tuple(sorted(item.parent.name for item in self.at.glob("*/partition")))
-        all_of_it = [self, *(Disk(f"/dev/{name}") for name in children)]
+        with_partitions = [self, *(Disk(f"/dev/{name}") for name in children)]
         swaps = [str(Path(line.split()[0]).resolve()) for line in lines("/proc/swaps")]
-        holders = tuple(name for disk in all_of_it for name in disk.inside("holders"))
+        holders = tuple(name for disk in with_partitions for name in disk.inside("holders"))
         read_only = bool(int((self.at / "ro").read_text()))
         status, tags = self.probe()
-        seen = Seen(
+        observed = Seen(
             kernel=self.kernel,
             kind=self._kind(),
-            size=int((self.at / "size").read_text()) * 512,  # whatever sectors the disk has
+            size=int((self.at / "size").read_text()) * 512,  # sysfs always counts 512-byte sectors
             read_only=read_only,
             rotational=(self.says("queue/rotational") or self.says("../queue/rotational")) != "0",
             serial=self.serial,
             children=children,
             holders=holders,
-            mounted=tuple(path for disk in all_of_it for path in disk.mounts()),
-            swap=any(disk.path in swaps for disk in all_of_it),
-            listed=tuple(table for disk in all_of_it for table in disk.tables()),
+            mounted=tuple(path for disk in with_partitions for path in disk.mounts()),
+            swap=any(disk.path in swaps for disk in with_partitions),
+            listed=tuple(table for disk in with_partitions for table in disk.tables()),
             exclusive=not read_only and not holders and self.is_free(),
             blkid=status,
             type=tags.get("TYPE", ""),
@@ -194,15 +213,21 @@ class Disk:
             signatures=self.signatures(),
             header=self.header((status, tags)),
         )
-        if "crypto_LUKS" in " ".join((seen.type, *seen.signatures)):
+        if "crypto_LUKS" in " ".join((observed.type, *observed.signatures)):
             luks = read(self.read(0, 2 * AREA))
-            return replace(seen, luks=read(self.read(0, 2 * AREAS[-1])) if luks.damaged else luks)
-        if status == NOTHING and not seen.signatures and seen.size >= 2 * HEAD:
-            return self._with_zeros(seen, samples)
-        return seen
+            return replace(
+                observed, luks=read(self.read(0, 2 * AREAS[-1])) if luks.damaged else luks
+            )
+        if status == NOTHING and not observed.signatures and observed.size >= 2 * HEAD:
+            return self._with_zeros(observed, samples)
+        return observed
 
     def header(self, probed: tuple[int, dict[str, str]] | None = None) -> Header:
-        """:param probed: what `probe` has just said."""
+        """Return the device's LUKS2 header together with the host's pins, without running
+        cryptsetup.
+
+        :param probed: a fresh result of `probe`, to avoid running blkid again.
+        """
         if not self.is_there:
             return Header()
         head = self.read(0, 2 * AREA)
@@ -224,28 +249,32 @@ class Disk:
         )
 
     def metadata(self) -> Any:
-        """Returns the header's metadata as cryptsetup reads it. That repairs a damaged copy."""
+        """Return the LUKS2 metadata as cryptsetup reads it. As a side effect, cryptsetup repairs a
+        damaged header copy.
+        """
         return json.loads(
             printed("cryptsetup", "luksDump", "--dump-json-metadata", "--", self.path)
         )
 
     def digest(self) -> str:
-        """Of both copies of the header."""
+        """Return the SHA-256 of both copies of the LUKS2 header."""
         return hashlib.sha256(self.read(0, 2 * AREA)).hexdigest()
 
     def _image_digest(self) -> str:
-        found = hashlib.sha256()
+        hasher = hashlib.sha256()
         for piece in self.image():
-            found.update(piece)
-        return found.hexdigest()
+            hasher.update(piece)
+        return hasher.hexdigest()
 
     def image(self) -> Iterator[bytes]:
-        """The header as a backup has it, in pieces. luksFormat fills the room for further keyslots
-        with random bytes, 16 MiB that nothing compresses: only what belongs to a keyslot is kept,
-        the rest is zero."""
+        """Yield a backup image of the LUKS2 header in chunks.
+
+        luksFormat fills the unused keyslot area with 16 MiB of incompressible random bytes. The
+        image therefore keeps only the areas of existing keyslots, and has zeros elsewhere.
+        """
         end = 0
         for at, size in key_areas(copies_of(self.read(0, 2 * AREA)).metadata):
-            # A header that is damaged can say anything.
+            # A damaged header can contain any offsets and sizes.
             if at < end or size < 0 or at + size > 64 * MIB:
                 return
             yield from (bytes(min(at - begin, _PIECE)) for begin in range(end, at, _PIECE))
@@ -254,9 +283,12 @@ class Disk:
             end = at + len(piece)
 
     def _with_zeros(self, seen: Seen, samples: int) -> Seen:
-        """Reads the head, the mark behind it, blocks in equal distances, and the last 4 MiB."""
+        """Return *seen* with the format marker and the results of testing the disk for zeros.
 
-        def zero(begin: int, end: int, step: int, size: int) -> bool:
+        Reads the header area, the marker after it, evenly spaced blocks and the last 4 MiB.
+        """
+
+        def is_zero(begin: int, end: int, step: int, size: int) -> bool:
             return not any(
                 self.whole(at, min(size, seen.size - at)).strip(b"\0")
                 for at in range(begin, end, step)
@@ -268,15 +300,17 @@ class Disk:
         step = max(1, (size - first) // samples // 4096) * 4096
         return replace(
             seen,
-            head_zero=zero(0, HEAD, MIB, MIB),
+            head_zero=is_zero(0, HEAD, MIB, MIB),
             tail_zero=bool(mark or not text)
-            and zero(first, size, step, 4096)
-            and zero(size - 4 * MIB, size, MIB, MIB),
+            and is_zero(first, size, step, 4096)
+            and is_zero(size - 4 * MIB, size, MIB, MIB),
             mark=mark,
         )
 
     def says(self, name: str) -> str:
-        """The first line of one of the kernel's files about it; nothing when there is none."""
+        """Return the first line of one of the device's sysfs files, or an empty string if it is
+        missing.
+        """
         return "".join(lines(self.at / name)[:1]).strip()
 
     def inside(self, name: str) -> tuple[str, ...]:
@@ -290,24 +324,28 @@ class Disk:
 
     @property
     def serial(self) -> str:
-        """Of the disk; a partition's has its number appended, as its siblings have the same one."""
+        """The disk's serial number. A partition has its disk's, with ``-partN`` appended to make it
+        unique.
+        """
         number = self.says("partition")
         up = "../" if number else ""
         files = ("serial", "device/serial", "dm/uuid", "loop/backing_file")
         udev = dict(
             line.partition("=")[::2] for line in lines(f"/run/udev/data/b{self.says(f'{up}dev')}")
         )
-        said = [self.says(f"{up}{file}") for file in files]
-        said += [udev.get(f"E:{name}", "") for name in ("ID_SERIAL_SHORT", "ID_SERIAL")]
-        serial = next((item for item in said if item not in ("", "(null)")), "")
+        candidates = [self.says(f"{up}{file}") for file in files]
+        candidates += [udev.get(f"E:{name}", "") for name in ("ID_SERIAL_SHORT", "ID_SERIAL")]
+        serial = next((item for item in candidates if item not in ("", "(null)")), "")
         return f"{serial}-part{number}" if serial and number else serial
 
     def mounts(self) -> tuple[str, ...]:
-        ours = {self.says("dev"), f"/dev/{self.kernel}"}
-        return tuple(path for number, name, path, _ in mounts() if {number, name} & ours)
+        identifiers = {self.says("dev"), f"/dev/{self.kernel}"}
+        return tuple(path for number, name, path, _ in mounts() if {number, name} & identifiers)
 
     def tables(self) -> Iterator[str]:
-        """Files in which it is named."""
+        """Yield those of mdstat, fstab and crypttab that refer to the device outside strongbox's
+        block.
+        """
         name = re.compile(rf"(^| ){re.escape(self.kernel)}([^a-z0-9]|$)")
         if any(map(name.search, lines("/proc/mdstat"))):
             yield "/proc/mdstat"
@@ -316,6 +354,9 @@ class Disk:
                 yield table
 
     def _is_meant(self, entry: str) -> bool:
+        """Return whether an fstab or crypttab source (a path, ``UUID=…``, ``LABEL=…``) resolves to
+        this device.
+        """
         tag, is_tag, value = entry.partition("=")
         if is_tag and not entry.startswith("/"):
             by = tag.lower() if tag.endswith(("UUID", "LABEL")) else "id"
@@ -323,30 +364,35 @@ class Disk:
         return entry.startswith("/") and str(Path(entry).resolve()) == self.path
 
     def probe(self) -> tuple[int, dict[str, str]]:
-        """What blkid ends with, and the tags that it finds, such as ``TYPE``. Of a partition only
-        what is on it: that there is one says its disk."""
-        done = self._asked("blkid", "-p", "--no-part-details", "-o", "export")
-        status = done.returncode
-        # It ends with 2 also when it cannot read, but then it says so.
-        if status != SEVERAL and (status not in (0, NOTHING) or done.stderr):
-            raise self._unread(f"blkid exited with status {status}: {done.stderr.strip()}")
-        # Version 2.41 ends so, and says nothing, also when it finds several things.
+        """Return blkid's exit status and the tags that it finds on the device, such as ``TYPE``.
+
+        For a partition, the tags describe only its content, not its partition table entry.
+        """
+        result = self._asked("blkid", "-p", "--no-part-details", "-o", "export")
+        status = result.returncode
+        # blkid also exits with 2 on a read error, but then it writes to stderr.
+        if status != SEVERAL and (status not in (0, NOTHING) or result.stderr):
+            raise self._unread(f"blkid exited with status {status}: {result.stderr.strip()}")
+        # blkid 2.41 also exits silently with 2 when it finds several signatures.
         if status == NOTHING and len({line.split()[1] for line in self.signatures()}) > 1:
             status = SEVERAL
-        return status, dict(line.partition("=")[::2] for line in done.stdout.splitlines())
+        return status, dict(line.partition("=")[::2] for line in result.stdout.splitlines())
 
     def signatures(self) -> tuple[str, ...]:
-        done = self._asked("wipefs", "--no-act", "--noheadings", "--output", "OFFSET,TYPE")
-        if done.returncode or done.stderr:
-            raise self._unread(f"wipefs failed: {done.stderr.strip()}")
-        return tuple(" ".join(line.split()) for line in done.stdout.splitlines())
+        """Return the offset and type of each signature that wipefs finds on the device."""
+        result = self._asked("wipefs", "--no-act", "--noheadings", "--output", "OFFSET,TYPE")
+        if result.returncode or result.stderr:
+            raise self._unread(f"wipefs failed: {result.stderr.strip()}")
+        return tuple(" ".join(line.split()) for line in result.stdout.splitlines())
 
     def _asked(self, *command: str) -> subprocess.CompletedProcess[str]:
-        words = (*command, "--", self.path)
-        return subprocess.run(words, capture_output=True, text=True, errors="replace", check=False)
+        argv = (*command, "--", self.path)
+        return subprocess.run(argv, capture_output=True, text=True, errors="replace", check=False)
 
     def is_free(self) -> bool:
-        """Whether nobody else has it open."""
+        """Return whether the device can be opened with O_EXCL, so that nothing else has
+        claimed it.
+        """
         try:
             os.close(os.open(self.path, os.O_RDWR | os.O_EXCL))
         except OSError as error:
@@ -364,33 +410,43 @@ class Disk:
             os.close(vars(self).pop("file"))
 
     def read(self, at: int, size: int) -> bytes:
-        """So many bytes, fewer only where the disk ends."""
-        found = b""
+        """Return *size* bytes from offset *at*, or fewer at the end of the disk."""
+        data = b""
         try:
-            while more := os.pread(self.file, size - len(found), at + len(found)):
-                found += more
+            while chunk := os.pread(self.file, size - len(data), at + len(data)):
+                data += chunk
         except OSError as error:
             raise self._unread(str(error)) from None
-        return found
+        return data
 
     def whole(self, at: int, size: int) -> bytes:
-        """So many bytes. A disk that vanished ends at once, and says nothing of it."""
-        found = self.read(at, size)
-        if len(found) < size:
+        """Return exactly *size* bytes from offset *at*, or raise OSError.
+
+        A disk that has vanished reports no error, only an immediate end of file.
+        """
+        data = self.read(at, size)
+        if len(data) < size:
             raise self._unread("unexpected end of device")
-        return found
+        return data
 
     def _unread(self, why: str) -> OSError:
         return OSError(f"{self.name} cannot be read: {why}; is the disk failing or gone? See dmesg")
 
     def run(self, *command: str, given: bytes = b"") -> int:
-        """Runs a command that changes the disk, and says itself what is wrong. It has our locks:
-        they last as long as it does, also when this program is killed."""
+        """Run a command on the disk, with *given* on stdin, and return its exit status.
+
+        Its stderr is passed through. It inherits this program's locks, so they last until it ends,
+        even if this program is killed.
+        """
         out = subprocess.DEVNULL
-        done = subprocess.run(command, input=given, stdout=out, close_fds=False, check=False)
-        return done.returncode
+        result = subprocess.run(command, input=given, stdout=out, close_fds=False, check=False)
+        return result.returncode
 
     def change(self, doing: str, *command: str, given: bytes = b"") -> None:
+        """Run a command that changes the disk, and exit with an error message if it fails.
+
+        :param doing: describes the action in that message, such as ``formatting it``.
+        """
         if self.run(*command, given=given):
             self.fail(doing)
 
@@ -401,6 +457,9 @@ class Disk:
             self.fail(doing)
 
     def fail(self, doing: str) -> NoReturn:
+        """Exit with a message that the action *doing* failed, or that the disk disappeared during
+        it.
+        """
         why = (
             f"{doing} failed; see above for the command's error, correct the cause, then run again"
         )
@@ -415,7 +474,10 @@ class Disk:
 
 
 def locked(device: str) -> Disk:
-    """Until this program ends. Waits for udev, which opens disks for a moment after changes."""
+    """Return the disk, exclusively locked (flock) until this program ends.
+
+    Waits up to 60 s for the lock, because udev opens a disk briefly after each change.
+    """
     disk = Disk(device)
     if not disk.is_there:
         disk.refuse(
@@ -429,7 +491,9 @@ def locked(device: str) -> Disk:
 
 
 def given() -> bytes:
-    """The next line on stdin. One without an end was cut off with the connection."""
+    """Return the next line of stdin. Exit if it lacks its newline, as the connection was
+    then cut.
+    """
     line = sys.stdin.readline()
     if not line.endswith("\n"):
         refuse("the input of this step was truncated in transit; nothing was changed: run again")
@@ -437,7 +501,7 @@ def given() -> bytes:
 
 
 def given_key() -> bytes:
-    """The next one, which comes in base64."""
+    """Read the next line of stdin as a base64 key, and exit if it is truncated."""
     try:
         key = base64.b64decode(given().strip(), validate=True)
     except ValueError:
@@ -453,7 +517,7 @@ def refuse(why: str, status: int = 1) -> NoReturn:
 
 
 def write(path: Path | str, content: bytes, at: int = 0) -> None:
-    """Into a disk or file that is there; returns when it lies there for good."""
+    """Write *content* at offset *at* of an existing disk or file, and wait for fsync."""
     with Path(path).open("r+b") as file:
         file.seek(at)
         file.write(content)
@@ -462,28 +526,36 @@ def write(path: Path | str, content: bytes, at: int = 0) -> None:
 
 
 def mounts() -> list[tuple[str, str, str, str]]:
-    """Number and name of the device, mount point and options of each, the last one on top."""
-    found = [line.split(" ") for line in lines("/proc/self/mountinfo")]
-    return [(item[2], item[item.index("-", 6) + 2], item[4], item[5]) for item in found]
+    """Return the device number, source, mount point and options of each mount. Later mounts hide
+    earlier ones.
+    """
+    rows = [line.split(" ") for line in lines("/proc/self/mountinfo")]
+    return [(fields[2], fields[fields.index("-", 6) + 2], fields[4], fields[5]) for fields in rows]
 
 
 def parted(table: Sequence[str]) -> tuple[list[str], list[str]]:
-    """The lines of fstab or crypttab that are in our block, and the others."""
-    ours: list[str] = []
+    """Split the lines of fstab or crypttab into those inside strongbox's block and all others."""
+    managed: list[str] = []
     others: list[str] = []
-    into = others
+    target = others
     for line in table:
         if line in BLOCK:
-            into = ours if line == BLOCK[0] else others
+            target = managed if line == BLOCK[0] else others
         else:
-            into.append(line)
-    return ours, others
+            target.append(line)
+    return managed, others
 
 
 def entries(table: str, number: int) -> list[str]:
-    """A field of every entry that is not ours, without the slash that may end it."""
-    found = map(str.split, parted(lines(table))[1])
-    return [item[number].rstrip("/") for item in found if len(item) > number and item[0][0] != "#"]
+    """Return one column of the fstab or crypttab entries outside strongbox's block, without
+    trailing slashes.
+    """
+    rows = map(str.split, parted(lines(table))[1])
+    return [
+        fields[number].rstrip("/")
+        for fields in rows
+        if len(fields) > number and fields[0][0] != "#"
+    ]
 
 
 def opened(mapping: str) -> OpenMapping | None:
@@ -503,26 +575,26 @@ def opened_as(disk: Disk) -> OpenMapping:
 
 
 def mount_point(path: str, mapping: str = "") -> MountPoint:
-    place = Path(path)
-    named = ((CRYPTTAB, 0, mapping), (FSTAB, 1, path))
-    conflict = tuple(table for table, number, name in named if name in entries(table, number))
-    over = [(number, options) for number, _, mounted, options in mounts() if mounted == path]
-    if str(place.resolve()) != path:
+    directory = Path(path)
+    lookups = ((CRYPTTAB, 0, mapping), (FSTAB, 1, path))
+    conflict = tuple(table for table, number, name in lookups if name in entries(table, number))
+    mounts_here = [(number, options) for number, _, mounted, options in mounts() if mounted == path]
+    if str(directory.resolve()) != path:
         state = "link"
-    elif not place.exists():
+    elif not directory.exists():
         state = "absent"
-    elif not place.is_dir():
+    elif not directory.is_dir():
         state = "file"
-    elif over:
-        source = Path("/sys/dev/block", over[-1][0]).resolve().name
-        return MountPoint("mounted", source, frozenset(over[-1][1].split(",")), conflict)
+    elif mounts_here:
+        source = Path("/sys/dev/block", mounts_here[-1][0]).resolve().name
+        return MountPoint("mounted", source, frozenset(mounts_here[-1][1].split(",")), conflict)
     else:
-        state = "full" if any(place.iterdir()) else "empty"
+        state = "full" if any(directory.iterdir()) else "empty"
     return MountPoint(state, conflict=conflict)
 
 
 def main(steps: Mapping[str, Callable[..., None]]) -> None:
-    """Takes the step that the first argument names, with the others. The journal is told of it."""
+    """Run the step that the first command-line argument names, and log its success to syslog."""
     os.environ["LC_ALL"] = "C"
     os.environ["PATH"] += ":/usr/sbin:/sbin"
     try:

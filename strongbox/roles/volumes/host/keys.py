@@ -1,9 +1,8 @@
-"""Looks at the LUKS headers of volumes, and changes their keys.
+"""Host program that reads the LUKS headers of volumes and changes their keyslots and tokens.
 
 Runs on hosts, as root: ``python3 -I -c THIS STEP DEVICE DIGEST ARGUMENTS``, see
-`roles.common.programs`. DIGEST is of the header that was looked at when the step was decided on: a
-step is done to exactly that one or to none. Keys come on stdin, a line of base64 each, and never
-reach an argument.
+`roles.common.programs`. DIGEST identifies the header for which the step was planned; the step
+refuses any other. Keys arrive on stdin, one line of base64 each, and never appear in arguments.
 """
 
 from __future__ import annotations
@@ -55,25 +54,30 @@ _KDF = {
 
 
 def look(*devices: str) -> None:
-    """Prints the `Header` of each. It is read without cryptsetup, which repairs a damaged one as
-    soon as it looks."""
+    """Print the `Header` of each device as JSON.
+
+    It is read without cryptsetup, which would repair a damaged header on reading it.
+    """
     headers = {device: asdict(Disk(device).header()) for device in devices}
     print(json.dumps(headers, default=list))
 
 
 def telling(step: Callable[..., None]) -> Callable[..., None]:
-    """That step, which then tells of the header that it leaves: asking again takes another process,
-    and many of them cost a host more than the steps."""
+    """Wrap a step so that it prints the resulting LUKS header.
 
-    def done(device: str, *arguments: str) -> None:
+    This saves a separate process for reading the header, which would cost more than the step
+    itself.
+    """
+
+    def run_and_print(device: str, *arguments: str) -> None:
         step(device, *arguments)
         look(device)
 
-    return done
+    return run_and_print
 
 
 def header_of(device: str, digest: str) -> Disk:
-    """The disk with that header, locked; refuses any other."""
+    """Lock and return the disk. Exit unless its LUKS header has the given digest."""
     disk = locked(device)
     check(disk, digest)
     return disk
@@ -86,7 +90,9 @@ def check(disk: Disk, digest: str) -> None:
 
 
 def check_same_reading(disk: Disk) -> None:
-    """Refuses a header in which cryptsetup finds something else than what was authenticated."""
+    """Exit if cryptsetup parses the LUKS header differently from the parser that
+    authenticated it.
+    """
     copies = copies_of(disk.read(0, 2 * AREA))
     try:
         if not copies.whole or disk.metadata() == copies.metadata:
@@ -97,46 +103,51 @@ def check_same_reading(disk: Disk) -> None:
 
 
 def opens(disk: Disk, key: bytes, slot: str = "") -> bool:
-    """Whether a key opens that keyslot, or any."""
+    """Return whether the key opens the given keyslot, or any keyslot if none is given."""
     check_same_reading(disk)
     options = (*ONLY_THIS_KEY, *(("--key-slot", slot) if slot else ()))
-    words = ("cryptsetup", "open", "--test-passphrase", *options, "--key-file", "-", disk.path)
-    status = disk.run(*words, given=key)
-    if status not in (0, WRONG_KEY):  # such as too little memory, which says nothing of the key
+    argv = ("cryptsetup", "open", "--test-passphrase", *options, "--key-file", "-", disk.path)
+    status = disk.run(*argv, given=key)
+    if status not in (0, WRONG_KEY):  # such as lack of memory, which does not mean a wrong key
         disk.fail("testing its key")
     return not status
 
 
 def prove(disk: Disk, key: bytes, slot: str = "") -> None:
-    """Refuses a key that does not open that keyslot, or any."""
+    """Exit unless the key opens the given keyslot, or any keyslot if none is given."""
     if not opens(disk, key, slot):
         disk.refuse(f"the key does not open {f'keyslot {slot}' if slot else 'it'}", WRONG_KEY)
 
 
 def list_opened(device: str, digest: str, *slots: str) -> None:
-    """Prints those of SLOTS that the key opens. Each is named, as a keyslot can be marked to be
-    skipped otherwise."""
+    """Print those of the given keyslots that the key on stdin opens.
+
+    Each is tested by number, because cryptsetup otherwise skips a keyslot whose priority is
+    "ignore".
+    """
     key = given_key()
     disk = header_of(device, digest)
-    # Another program's keyslot can take a gigabyte to try: the kernel must not kill Kafka for that.
+    # Testing another program's keyslot can take a gigabyte: the OOM killer must pick this, not
+    # Kafka.
     Path("/proc/self/oom_score_adj").write_text("1000")
     print(*(slot for slot in slots if opens(disk, key, slot)))
 
 
 def store_pin(device: str, digest: str, uuid: str) -> None:
-    """The pin comes on stdin, in one line."""
+    """Read a pin as one line of JSON from stdin, and store it for the volume with this UUID."""
     text = given().decode()
     header_of(device, digest)
     write_pin(uuid, Pin.from_json(text))
 
 
 def try_key(device: str, digest: str, slot: str) -> None:
+    """Exit unless the key on stdin opens the keyslot, or any keyslot if *slot* is empty."""
     key = given_key()
     prove(header_of(device, digest), key, slot)
 
 
 def back_up(device: str, digest: str) -> None:
-    """Prints a backup of the header, gzip and base64."""
+    """Print a backup of the LUKS header, gzipped and in base64."""
     disk = header_of(device, digest)
     check_same_reading(disk)
     packed = base64.b64encode(gzip.compress(b"".join(disk.image()), 1)).decode()
@@ -145,17 +156,21 @@ def back_up(device: str, digest: str) -> None:
 
 
 def knows(option: str) -> bool:
-    """Whether this host's cryptsetup does: 2.4 lacks some."""
-    said = subprocess.run(["cryptsetup", "--help"], capture_output=True, text=True, check=False)
-    return option in said.stdout
+    """Return whether this host's cryptsetup supports a command-line option. Version 2.4
+    lacks some.
+    """
+    result = subprocess.run(["cryptsetup", "--help"], capture_output=True, text=True, check=False)
+    return option in result.stdout
 
 
 def add(device: str, digest: str, slot: str, new_slot: str, kdf: str) -> None:
-    """On stdin come the key of SLOT and the new one."""
+    """Add a key in keyslot *new_slot*, and test it. Stdin has the existing key of *slot*, then the
+    new key.
+    """
     old, new = given_key(), given_key()
     disk = header_of(device, digest)
     prove(disk, old, slot)
-    if lines("/proc/sys/crypto/fips_enabled") == ["1"]:  # which allows no other
+    if lines("/proc/sys/crypto/fips_enabled") == ["1"]:  # FIPS mode allows no other KDF
         kdf = "pbkdf2"
     slots = ("--key-slot", slot, "--new-key-slot", new_slot)
     disk.change(
@@ -168,7 +183,9 @@ def add(device: str, digest: str, slot: str, new_slot: str, kdf: str) -> None:
 
 
 def kill(device: str, digest: str, slot: str, kept: str) -> None:
-    """On stdin comes the key of KEPT, the keyslot that stays."""
+    """Remove keyslot *slot*. Stdin has the key of keyslot *kept*, which is tested before
+    and after.
+    """
     key = given_key()
     disk = header_of(device, digest)
     if slot == kept:
@@ -183,10 +200,13 @@ def kill(device: str, digest: str, slot: str, kept: str) -> None:
 
 
 def token(device: str, digest: str, action: str, number: str, slot: str = "") -> None:
-    """ACTION is ``remove``; or ``write`` or ``stage``, and the token's JSON comes on stdin in one
-    line, then the key of SLOT. A token names a keyslot only after its key has opened that, and is
-    announced by the authority of a key that does."""
-    words, text = ["remove", "--token-id", number], b""
+    """Remove, write or stage the LUKS2 token with the given number.
+
+    For ``write`` and ``stage``, stdin has the token's JSON in one line, then the key of *slot*,
+    which must open that keyslot. So a token refers to a keyslot only after its key has opened it,
+    and staging a new key requires a working one.
+    """
+    arguments, text = ["remove", "--token-id", number], b""
     if action == "remove":
         disk = header_of(device, digest)
     else:
@@ -196,12 +216,15 @@ def token(device: str, digest: str, action: str, number: str, slot: str = "") ->
         if not knows("--token-replace"):
             replace_token(disk, int(number), text)
             return
-        words = ["import", "--token-id", number, "--token-replace", "--json-file", "-"]
-    disk.change("changing a token", "cryptsetup", "token", *words, disk.path, given=text)
+        arguments = ["import", "--token-id", number, "--token-replace", "--json-file", "-"]
+    disk.change("changing a token", "cryptsetup", "token", *arguments, disk.path, given=text)
 
 
 def replace_token(disk: Disk, number: int, text: bytes) -> None:
-    """With one write: the only wrapped key would be lost if it was removed before."""
+    """Replace a LUKS2 token in one write, through libcryptsetup.
+
+    Removing the old token first could lose the only wrapped key.
+    """
     library, device = ctypes.CDLL("libcryptsetup.so.12"), ctypes.c_void_p()
     failed = (
         library.crypt_init(ctypes.byref(device), os.fsencode(disk.path))
@@ -214,61 +237,67 @@ def replace_token(disk: Disk, number: int, text: bytes) -> None:
 
 
 def reencrypt(device: str, digest: str, action: str, slot: str = "", uuid: str = "") -> None:
-    """``begin`` makes the new volume key and writes to the header that a re-encryption began; no
-    data is touched. ``go-on`` re-encrypts to the end, and may be killed at any time. On stdin comes
-    the key, of SLOT for the first, which also pins the new volume key of the volume UUID."""
+    """Begin or resume the re-encryption of a LUKS volume. Stdin has the key.
+
+    ``begin`` uses the key of *slot*, creates the new volume key, marks the re-encryption in the
+    header and adds the new key to the pin of volume *uuid*; no data is touched. ``go-on``
+    re-encrypts to the end, and may be killed at any time.
+    """
     key = given_key()
     disk = header_of(device, digest)
     prove(disk, key, slot)
     begin = ("--init-only", "--key-slot", slot, "--resilience", "checksum", *_KDF["pbkdf2"])
     options = begin if action == "begin" else ("--resume-only",)
-    words = ("cryptsetup", "reencrypt", "--batch-mode", *options, "--key-file", "-", disk.path)
-    disk.change("re-encrypting it", *words, given=key)
+    argv = ("cryptsetup", "reencrypt", "--batch-mode", *options, "--key-file", "-", disk.path)
+    disk.change("re-encrypting it", *argv, given=key)
     if action == "begin":
-        # At once: a pin that waited for any next key would accept a planted one.
+        # Pin the new key at once: a pin that waited for any next key would accept a planted one.
         pin = replace(Pin.from_json(read_pins().get(uuid, "")), next_volume_key=ANY_KEY)
         pin = check_header(disk.metadata(), pin)
         write_pin(uuid, pin.dating(pin.next_volume_key))
 
 
 def claim(disk: Disk, uuid: str = "") -> None:
-    """Before a header is overwritten: refuses a disk that anyone else uses, or that has anything
-    else on it. From then on nobody can mount or open it.
+    """Exit if the disk is in use or holds anything but LUKS. Call this before overwriting a header.
 
-    :param uuid: of a volume that may be open meanwhile.
+    The disk is then held open exclusively, so that nothing can mount or open it.
+
+    :param uuid: the UUID of a volume that may stay open meanwhile.
     """
-    seen = disk.look(16)
-    others = [
-        *seen.children, *seen.mounted, seen.partition_table, *["swap"] * seen.swap,
-        *(table for table in seen.listed if table.startswith("/proc")),
-        *(item for item in (seen.type, *seen.signatures) if not item.endswith("crypto_LUKS")),
-        *["signatures of several kinds"] * (seen.blkid == SEVERAL),
-        *(name for name in seen.holders if not opened_as(Disk(f"/dev/{name}")).is_of(uuid)),
+    state = disk.look(16)
+    obstacles = [
+        *state.children, *state.mounted, state.partition_table, *["swap"] * state.swap,
+        *(table for table in state.listed if table.startswith("/proc")),
+        *(item for item in (state.type, *state.signatures) if not item.endswith("crypto_LUKS")),
+        *["signatures of several kinds"] * (state.blkid == SEVERAL),
+        *(name for name in state.holders if not opened_as(Disk(f"/dev/{name}")).is_of(uuid)),
     ]  # fmt: skip
-    if any(others):
-        found = ", ".join(filter(None, others))
+    if any(obstacles):
+        details = ", ".join(filter(None, obstacles))
         disk.refuse(
-            f"the disk is in use or holds other data ({found}); nothing was changed: check the "
+            f"the disk is in use or holds other data ({details}); nothing was changed: check the "
             "device in volumes_layout, and inspect the disk with lsblk",
             BUSY,
         )
-    if not seen.holders and not seen.exclusive:
+    if not state.holders and not state.exclusive:
         disk.refuse(
             "another process has it open, or it is read-only; nothing was changed: stop that "
             "process or make the disk writable, then run again",
             BUSY,
         )
-    if not seen.holders:
+    if not state.holders:
         os.set_inheritable(os.open(disk.path, os.O_RDWR | os.O_EXCL), True)
 
 
 def restore(device: str, digest: str, uuid: str, action: str, sha256: str = "") -> None:
-    """``repair`` renews a damaged copy from the one that is whole; ``restore`` writes the backup
-    that comes on stdin, gzip and base64."""
+    """Repair a damaged LUKS header copy from the intact one, or restore the header from a backup.
+
+    :param action: ``repair``, or ``restore`` with the backup on stdin, gzipped and in base64.
+    """
     disk = header_of(device, digest)
     claim(disk, uuid)
     if action == "repair":
-        # cryptsetup does it whenever it looks.
+        # cryptsetup repairs a damaged copy whenever it reads the header.
         disk.change("repairing its header", "cryptsetup", "luksDump", disk.path)
         return
     try:
@@ -280,12 +309,18 @@ def restore(device: str, digest: str, uuid: str, action: str, sha256: str = "") 
     with tempfile.NamedTemporaryFile(dir="/run") as file:
         file.write(image)
         file.flush()
-        words = ("luksHeaderRestore", "--batch-mode", "--header-backup-file", file.name, disk.path)
-        disk.change("restoring its header", *WITH_FILES, "cryptsetup", *words)
+        arguments = (
+            "luksHeaderRestore",
+            "--batch-mode",
+            "--header-backup-file",
+            file.name,
+            disk.path,
+        )
+        disk.change("restoring its header", *WITH_FILES, "cryptsetup", *arguments)
 
 
 def erase(device: str, digest: str, serial: str, uuid: str = "") -> None:
-    """Makes the volume unreadable for ever, whoever has its keys."""
+    """Overwrite the LUKS header and all keyslots, so that no key can open the volume again."""
     disk = header_of(device, digest)
     if disk.serial != serial:
         disk.refuse(
@@ -294,9 +329,9 @@ def erase(device: str, digest: str, serial: str, uuid: str = "") -> None:
             CHANGED,
         )
     claim(disk)
-    # It fails when the header is damaged; what follows does not need it.
+    # luksErase fails on a damaged header; the overwrite below does not depend on it.
     disk.run("cryptsetup", "luksErase", "--batch-mode", disk.path)
-    # Both copies of the header and the room for keyslots, whatever was left there.
+    # Overwrite both copies of the header and the whole keyslot area, including any remnants.
     for source in ("urandom", "zero"):
         disk.change(
             "overwriting its header", "dd", f"if=/dev/{source}", f"of={disk.path}", "bs=1M",

@@ -1,4 +1,4 @@
-"""A host's declared volumes as they are now. Looking writes to no device."""
+"""Probe that reports the current state of a host's declared volumes. It writes to no device."""
 
 from __future__ import annotations
 
@@ -21,23 +21,28 @@ VERIFIED = Path("/etc/strongbox/ebs-verified")
 
 
 def volumes(asked: list[tuple[str, str, str, str]]) -> Looked:
-    """The devices, their content and use, the open mappings, the mount points.
+    """Return the state of each volume's device, its content and use, its open mapping and its mount
+    point.
 
-    :param asked: name, device, mapping and mount point of each.
+    :param asked: the name, device, mapping name and mount point of each volume.
     """
-    seen = {}
+    disks = {}
     for name, device, mapping, mount in asked:
         try:
             point = mount_point(mount, mapping)
             disk = Disk(device)
             try:
-                found = disk.look(1024)
+                observed = disk.look(1024)
             finally:
                 disk.close()
-            seen[name] = replace(found, mapping=opened(mapping), mount_point=point)
-        except (OSError, ValueError, RuntimeError) as error:  # the last for links in a circle
-            seen[name] = Seen(unknown=(str(error),))
-    is_roots = VERIFIED.exists() and not (VERIFIED.stat().st_uid or VERIFIED.stat().st_mode & 0o133)
-    verified = [line.split()[0] for line in lines(VERIFIED) if line.startswith("vol-") and is_roots]
+            disks[name] = replace(observed, mapping=opened(mapping), mount_point=point)
+        except (OSError, ValueError, RuntimeError) as error:  # RuntimeError: a symlink loop
+            disks[name] = Seen(unknown=(str(error),))
+    is_root_owned = VERIFIED.exists() and not (
+        VERIFIED.stat().st_uid or VERIFIED.stat().st_mode & 0o133
+    )
+    verified = [
+        line.split()[0] for line in lines(VERIFIED) if line.startswith("vol-") and is_root_owned
+    ]
     blocks = {table: parted(lines(table))[0] for table in (FSTAB, CRYPTTAB)}
-    return Looked(seen, frozenset(verified), blocks)
+    return Looked(disks, frozenset(verified), blocks)

@@ -1,7 +1,7 @@
-"""Reads and writes the pins of a host's LUKS headers. Runs on hosts, as root.
+"""Reads and writes pins, the trusted digests of a host's LUKS headers. Runs on hosts, as root.
 
-The dates of the keys have a file of their own. Earlier versions take a pin with an unknown field
-for damaged, and a host's boot program is such a version until deploys/site.py replaces it.
+The keys' creation dates are in a separate file. Earlier versions treat a pin with an unknown field
+as damaged, and a host's boot program is such a version until deploys/site.py replaces it.
 """
 
 from __future__ import annotations
@@ -15,7 +15,7 @@ from strongbox.roles.volumes.pin import PIN_DIR, Pin
 
 
 def read_pins() -> dict[str, str]:
-    """Returns the text of each pin with the dates of its keys, by the volume's UUID."""
+    """Return the JSON text of each pin, including its keys' creation dates, by volume UUID."""
     paths = Path(PIN_DIR).iterdir() if Path(PIN_DIR).exists() else ()
     return {path.stem: _with_dates(path) for path in paths if path.suffix == ".json"}
 
@@ -33,7 +33,7 @@ def _with_dates(path: Path) -> str:
 
 
 def write_pin(uuid: str, pin: Pin) -> None:
-    """Replaces a pin atomically, and returns when it would survive a power failure."""
+    """Replace a volume's pin atomically, and sync it so that it survives a power failure."""
     folder = Path(PIN_DIR)
     for path, mode in ((folder.parent, 0o755), (folder, 0o700)):
         if not path.exists():

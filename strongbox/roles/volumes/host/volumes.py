@@ -1,7 +1,8 @@
-"""Formats a host's declared volumes, opens and mounts them.
+"""Host program that formats, opens and mounts a host's declared volumes.
 
 Runs on hosts, as root: ``python3 -I -c THIS STEP ARGUMENTS``, see `roles.common.programs`. Keys
-come on stdin. Whatever was planned, each step looks again at what it changes, and keeps it locked.
+arrive on stdin. Each step locks the disk that it changes and inspects it again, rather than
+trusting the plan.
 """
 
 from __future__ import annotations
@@ -47,79 +48,93 @@ STORE_TOKEN = ("cryptsetup", "token", "import", "--batch-mode", "--token-id", "0
 
 
 def unused(disk: Disk) -> Seen:
-    """All about a disk that nobody uses; refuses any other."""
-    seen = disk.look(4096)
-    for is_so, problem in (
-        (seen.mounted, f"it is mounted on {', '.join(seen.mounted)}"),
-        (seen.listed, f"it is listed in {', '.join(seen.listed)}"),
-        (seen.read_only, "it is read-only"),
-        (seen.swap or seen.holders or not seen.exclusive, "it is in use"),
+    """Return the disk's observed state. Exit if it is in use, read-only, or listed in fstab,
+    crypttab or mdstat.
+    """
+    observed = disk.look(4096)
+    for applies, problem in (
+        (observed.mounted, f"it is mounted on {', '.join(observed.mounted)}"),
+        (observed.listed, f"it is listed in {', '.join(observed.listed)}"),
+        (observed.read_only, "it is read-only"),
+        (observed.swap or observed.holders or not observed.exclusive, "it is in use"),
     ):
-        if is_so:
+        if applies:
             disk.refuse(f"{problem}; not formatted: inspect the disk with lsblk, then run again")
-    return seen
+    return observed
 
 
 def format_disk(
     why: str, device: str, uuid: str, label: str, mapping: str, serial: str, low: str, high: str
 ) -> None:
-    """Makes the disk LUKS2. On stdin come its one key, in base64, and the token, in JSON.
+    """Format the disk as LUKS2 and pin its header. Stdin has the machine key in base64, then its
+    token as JSON.
 
-    WHY is ``empty``, ``interrupted`` (its header or its mark says that formatting began and never
-    ended) or ``wipe`` (the operator confirmed SERIAL).
+    :param why: ``empty``, ``interrupted`` (the header or marker shows an unfinished format) or
+        ``wipe`` (the operator confirmed *serial*).
+    :param low: with *high*, the allowed size in bytes.
     """
     key, token = given_key(), given()
     disk = locked(device)
-    seen = unused(disk)
-    is_begun = seen.is_blank(but_for=uuid) or seen.is_new(uuid, label)
-    for is_so, problem in (
+    observed = unused(disk)
+    is_begun = observed.is_blank(but_for=uuid) or observed.is_new(uuid, label)
+    for applies, problem in (
         (
             why not in ("empty", "interrupted", "wipe"),
             f"{why!r} is not a valid reason for formatting",
         ),
         (len(key) != 64, "its key is not 64 bytes long"),
-        (seen.serial != serial, "its serial number changed after this step was planned"),
-        (seen.kind not in KINDS, "it is not a disk, partition or LVM volume"),
+        (observed.serial != serial, "its serial number changed after this step was planned"),
+        (observed.kind not in KINDS, "it is not a disk, partition or LVM volume"),
         (
-            not int(low) <= seen.size <= int(high),
-            f"it has {seen.size} bytes, outside min_gib and max_gib",
+            not int(low) <= observed.size <= int(high),
+            f"it has {observed.size} bytes, outside min_gib and max_gib",
         ),
         (opened(mapping), f"/dev/mapper/{mapping} is open"),
-        (why == "empty" and not seen.is_blank(), "it is not empty"),
+        (why == "empty" and not observed.is_blank(), "it is not empty"),
         (why == "interrupted" and not is_begun, "it has no marker of an interrupted format"),
         (why == "wipe" and not serial, "no serial number was confirmed"),
-        (why == "wipe" and seen.uuid == uuid, "it already holds this volume"),
+        (why == "wipe" and observed.uuid == uuid, "it already holds this volume"),
     ):
-        if is_so:
+        if applies:
             disk.refuse(f"{problem}; not formatted: inspect the disk with lsblk, then run again")
     write_pin(uuid, Pin())  # the disk that this one replaces is no longer the volume
     if why == "wipe":
-        for path in (*(f"/dev/{name}" for name in seen.children), disk.path):
+        for path in (*(f"/dev/{name}" for name in observed.children), disk.path):
             disk.change("wiping it", "wipefs", "--all", "--quiet", "--", path)
         if shutil.which("udevadm"):
             subprocess.run(["udevadm", "settle", "--timeout", "30"], check=False)
-        left = unused(disk)
-        if left.blkid != NOTHING or left.children or left.signatures:
+        after_wipe = unused(disk)
+        if after_wipe.blkid != NOTHING or after_wipe.children or after_wipe.signatures:
             disk.refuse(
                 "could not be wiped; not formatted: see what is left on it with wipefs and lsblk, "
                 "then run again"
             )
-    # From here until there is a file system this block says that the disk is ours to format again.
+    # Until there is a file system, this marker shows that strongbox may format the disk again.
     disk.write("marking it", f"{MARK}{uuid}".encode().ljust(4096, b"\0"), at=HEAD)
-    sector = 512 if seen.size % 4096 else 4096  # a partition can end anywhere
+    # a partition's size need not be a multiple of 4096
+    sector = 512 if observed.size % 4096 else 4096
     options = ("--sector-size", str(sector), "--label", label, "--uuid", uuid)
     disk.change("formatting it", *FORMAT, *options, "--", disk.path, given=key)
     disk.change("storing its token", *STORE_TOKEN, "--", disk.path, given=token)
-    trying = ("cryptsetup", "open", "--test-passphrase", "--type", "luks2", "--key-slot", "0", *KEY)
-    disk.change("testing its key", *trying, "--", disk.path, given=key)
+    test_command = (
+        "cryptsetup",
+        "open",
+        "--test-passphrase",
+        "--type",
+        "luks2",
+        "--key-slot",
+        "0",
+        *KEY,
+    )
+    disk.change("testing its key", *test_command, "--", disk.path, given=key)
     pin = pin_of(disk.metadata())
     write_pin(uuid, pin.dating(pin.volume_key, *(item.identity for item in pin.entries)))
 
 
 def volume_on(device: str, uuid: str, label: str = "") -> Disk:
-    """The volume's disk, locked; refuses any other.
+    """Lock and return the disk. Exit unless it has the LUKS header with this UUID.
 
-    :param label: of a volume that is being set up.
+    :param label: the label that it must also have, for a volume that is being set up.
     """
     disk = locked(device)
     _, tags = disk.probe()
@@ -137,40 +152,48 @@ def volume_on(device: str, uuid: str, label: str = "") -> Disk:
 
 
 def opened_on(disk: Disk, uuid: str, mapping: str) -> Disk:
-    """The open volume; refuses when that is another."""
-    found = opened(mapping)
-    if not found:
+    """Return the device-mapper device of the open volume. Exit if it is closed, or maps another
+    volume or disk.
+    """
+    open_mapping = opened(mapping)
+    if not open_mapping:
         disk.refuse(f"/dev/mapper/{mapping} is not open: run again, which opens it")
-    if not found.is_of(uuid):
+    if not open_mapping.is_of(uuid):
         disk.refuse(
             f"/dev/mapper/{mapping} is another volume: inspect it with `cryptsetup status "
             f"{mapping}`, and close it if nothing needs it"
         )
-    if found.on != (disk.kernel,):
+    if open_mapping.on != (disk.kernel,):
         disk.refuse(
             f"/dev/mapper/{mapping} is open on another disk: inspect it with `cryptsetup status "
             f"{mapping}`, and close it if nothing needs it"
         )
-    return Disk(f"/dev/{found.kernel}")
+    return Disk(f"/dev/{open_mapping.kernel}")
 
 
 def repair(device: str, uuid: str) -> None:
-    """cryptsetup writes a damaged copy of the header anew when it reads the other."""
+    """Repair a damaged copy of the LUKS header. cryptsetup does that whenever it reads the intact
+    copy.
+    """
     disk = volume_on(device, uuid)
     disk.change("repairing its header", "cryptsetup", "luksDump", "--", disk.path)
 
 
 def close(device: str, uuid: str, label: str, mapping: str) -> None:
-    """Closes a volume that an interrupted run left open and never mounted, as its label says."""
-    disk, found = volume_on(device, uuid, label), opened(mapping)
-    if found and found.mounted:
+    """Close a volume that an interrupted run left open. Its label must show that it was never
+    mounted.
+    """
+    disk, open_mapping = volume_on(device, uuid, label), opened(mapping)
+    if open_mapping and open_mapping.mounted:
         disk.refuse(f"/dev/mapper/{mapping} is mounted; not closed: unmount it, then run again")
-    if found:
+    if open_mapping:
         disk.change("closing it", "cryptsetup", "close", "--", mapping)
 
 
 def open_volume(device: str, uuid: str, mapping: str, *flags: str) -> None:
-    """On stdin comes its key, in base64."""
+    """Authenticate the LUKS header against its pin, and open the volume with the base64 key on
+    stdin.
+    """
     key, disk = given_key(), volume_on(device, uuid)
     if not opened(mapping):
         try:
@@ -180,7 +203,7 @@ def open_volume(device: str, uuid: str, mapping: str, *flags: str) -> None:
                 f"its LUKS header is not authentic: {error}; it stays closed (strongbox help "
                 "volume-keys)"
             )
-        words = (
+        argv = (
             "cryptsetup",
             "open",
             "--type",
@@ -192,7 +215,7 @@ def open_volume(device: str, uuid: str, mapping: str, *flags: str) -> None:
             disk.path,
             mapping,
         )
-        status = disk.run(*words, given=key)
+        status = disk.run(*argv, given=key)
         if status == WRONG_KEY:
             disk.refuse(
                 "the machine key in its LUKS token does not open it; restore the header or use the "
@@ -200,8 +223,8 @@ def open_volume(device: str, uuid: str, mapping: str, *flags: str) -> None:
             )
         if status and not opened(mapping):  # systemd may open it at the same time
             disk.fail("opening it")
-    found = opened(mapping)
-    if not found or not found.is_of(uuid):
+    open_mapping = opened(mapping)
+    if not open_mapping or not open_mapping.is_of(uuid):
         disk.refuse(
             f"/dev/mapper/{mapping} is another volume: inspect it with `cryptsetup status "
             f"{mapping}`, and close it if nothing needs it"
@@ -211,8 +234,11 @@ def open_volume(device: str, uuid: str, mapping: str, *flags: str) -> None:
 def make_filesystem(
     device: str, uuid: str, label: str, mapping: str, kind: str, own_uuid: str
 ) -> None:
-    """Of a volume that was just formatted. Of an EBS volume, MAPPING and LABEL are ``-``, the disk
-    must be empty, and the file system gets OWN_UUID; on LUKS that is ``-``, and it gets any."""
+    """Create the file system on a newly formatted LUKS volume or on an empty EBS volume.
+
+    For EBS, *mapping* and *label* are ``-``, and the file system gets the UUID *own_uuid*. For
+    LUKS, *own_uuid* is ``-``, and mkfs chooses the UUID.
+    """
     if mapping == "-":
         disk = locked(device)
         is_empty = unused(disk).is_blank()
@@ -222,25 +248,28 @@ def make_filesystem(
             disk.refuse(
                 "it is in use; no file system was created: stop whatever uses it, then run again"
             )
-        # What nobody has written reads as random bytes, in which blkid now and then finds a file
+        # Unwritten blocks decrypt to random bytes, in which blkid occasionally detects a file
         # system.
         disk.write("creating its file system", bytes(MIB))
-        # mkfs.ext4 refuses nothing when nobody is at a terminal, so that is looked at here.
+        # Without a terminal, mkfs.ext4 overwrites anything, so check for content here.
         is_empty = disk.probe()[0] == NOTHING and not disk.signatures() and disk.is_free()
     if not is_empty:
         disk.refuse(
             "it is not empty; no file system was created: inspect it with wipefs and lsblk, then "
             "run again"
         )
-    named = {"xfs": ("-m", f"uuid={own_uuid}"), "ext4": ("-U", own_uuid)}[kind]
-    options = named if own_uuid != "-" else ()
+    uuid_options = {"xfs": ("-m", f"uuid={own_uuid}"), "ext4": ("-U", own_uuid)}[kind]
+    options = uuid_options if own_uuid != "-" else ()
     disk.change("creating its file system", f"mkfs.{kind}", "-q", *options, disk.path)
     disk.change("writing its file system", "sync", disk.path)
 
 
 def finish(device: str, uuid: str, label: str, mapping: str, kind: str) -> None:
-    """Notes in the header that the volume has its file system, so that it is never formatted again.
-    Done before it is mounted: what may hold data has this label."""
+    """Set the final LUKS label, which marks that the volume has a file system and must never be
+    formatted again.
+
+    This happens before the first mount, so every volume that may hold data has this label.
+    """
     disk = volume_on(device, uuid)
     inner = opened_on(disk, uuid, mapping)
     if inner.probe()[1].get("TYPE") != kind:
@@ -253,15 +282,15 @@ def finish(device: str, uuid: str, label: str, mapping: str, kind: str) -> None:
 
 
 def mount(name: str, source: str, path: str, kind: str) -> None:
-    """Mounts a volume; one that is mounted gets the options."""
+    """Mount a volume, or remount it with the required options if it is mounted already."""
     disk, point = Disk(source), mount_point(path)
     if point.state == "mounted" and point.source == disk.kernel:
         disk.change("changing its mount options", "mount", "-o", f"remount,{OPTIONS}", path)
         return
     if point.state not in ("absent", "empty") or point.conflict:
-        found = ", ".join((point.state, *point.conflict))
+        details = ", ".join((point.state, *point.conflict))
         refuse(
-            f"volume {name}: not mounted, because the mount point {path} is unusable: {found}; "
+            f"volume {name}: not mounted, because the mount point {path} is unusable: {details}; "
             "make it an empty folder that no other mount or fstab entry uses, then run again"
         )
     if disk.probe()[1].get("TYPE") != kind:
@@ -269,10 +298,10 @@ def mount(name: str, source: str, path: str, kind: str) -> None:
             f"volume {name}: it holds no {kind} file system; not mounted: compare `blkid {source}` "
             "with filesystem in volumes_layout"
         )
-    os.umask(0o022)  # services have to pass the folders above
+    os.umask(0o022)  # services must be able to traverse the parent directories
     Path(path).mkdir(parents=True, exist_ok=True)
     below = os.open(path, os.O_RDONLY | os.O_DIRECTORY)
-    # systemd may mount it at any time; what is open by now is the folder below the volume.
+    # systemd may mount it at any time. If it has not, `below` is the directory under the mount.
     if mount_point(path).state != "mounted":
         close_folder(below)
         # Newer versions of mount would mount it a second time, over itself.
@@ -283,19 +312,25 @@ def mount(name: str, source: str, path: str, kind: str) -> None:
 
 
 def close_folder(folder: int) -> None:
-    """Whatever is written there without the volume would lie unencrypted on the root disk: nothing
-    is, by root either, where the file system below knows the flag."""
+    """Make the directory under a mount unwritable, so that nothing is written unencrypted to the
+    root disk.
+
+    It gets mode 000 and, where the file system supports it, the immutable flag, which also stops
+    root.
+    """
     if os.fstat(folder).st_mode & 0o7777:
         os.fchmod(folder, 0)
     if shutil.which("chattr"):
-        words = ["chattr", "+i", f"/proc/self/fd/{folder}/."]
-        subprocess.run(words, stderr=subprocess.DEVNULL, pass_fds=(folder,), check=False)
+        argv = ["chattr", "+i", f"/proc/self/fd/{folder}/."]
+        subprocess.run(argv, stderr=subprocess.DEVNULL, pass_fds=(folder,), check=False)
 
 
 def block(table: str, count: str) -> None:
-    """Makes so many lines on stdin those of our block in a table, which goes when there are none;
-    every other line stays as it is."""
-    ours = [given().decode().rstrip("\n") for _ in range(int(count))]
+    """Replace strongbox's block in fstab or crypttab with *count* lines from stdin.
+
+    With no lines, the block is removed. All other lines are kept.
+    """
+    managed = [given().decode().rstrip("\n") for _ in range(int(count))]
     file, new = Path(table), Path(f"{table}.strongbox-new")
     old = lines(file, "surrogateescape")
     if file.is_symlink():
@@ -309,7 +344,7 @@ def block(table: str, count: str) -> None:
             f"{table}: the lines {pair} must each appear once, in this order: correct the file by "
             "hand"
         )
-    text = [*parted(old)[1], *([BLOCK[0], *ours, BLOCK[1]] if ours else ())]
+    text = [*parted(old)[1], *([BLOCK[0], *managed, BLOCK[1]] if managed else ())]
     new.unlink(missing_ok=True)
     new.touch(mode=0o600)
     write(new, "".join(f"{line}\n" for line in text).encode(errors="surrogateescape"))

@@ -1,0 +1,3 @@
+"""Key management for LUKS volumes: rotation, header backup and restore, re-encryption and
+crypto-erase.
+"""

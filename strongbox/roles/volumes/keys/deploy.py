@@ -1,4 +1,4 @@
-"""What is done to the keys of volumes that are set up: completed, rotated, restored, erased."""
+"""Deploy steps that complete, rotate, test, restore or erase the keys of existing LUKS volumes."""
 
 from __future__ import annotations
 
@@ -40,11 +40,13 @@ _ROTATED = {
 
 
 def complete(keys: VolumesHost, set_up: Mapping[str, Action]) -> None:
-    """Adds what a volume that was just formatted, or changed, has not: recovery key, escrow, header
-    backup. Called when volumes are open.
+    """Add any missing recovery key, its escrow and the header backup to each LUKS volume of the
+    host.
 
-    :param set_up: what this run does before to the header of a volume, by the volume's name:
-        `Action.FORMAT` or `Action.REPAIR`.
+    Call this once the volumes are open.
+
+    :param set_up: what this run does to each volume's header first, by volume name: `Action.FORMAT`
+        or `Action.REPAIR`.
     """
     for volume in keys.volumes:
         changed_keys(
@@ -56,18 +58,20 @@ def complete(keys: VolumesHost, set_up: Mapping[str, Action]) -> None:
 
 
 def rotate(hosts: Hosts) -> None:
-    """Called by every host: new keys, one host after the other, while services run."""
-    mine = hosts[host.name]
+    """Rotate the keyslot keys of all volumes, one host at a time, while services run. Call this on
+    every host.
+    """
+    this_host = hosts[host.name]
     headers = _headers(hosts)
     once("keys: table", lambda: _show(hosts, headers))
     for name in host.loop(sorted(hosts)):  # type: ignore[no-untyped-call]
         if host.name == name:
-            for volume in mine.volumes:
+            for volume in this_host.volumes:
                 changed_keys(
                     name=f"Keys: rotate the keys of {volume.name}",
                     volume=volume,
-                    keys=mine,
-                    rotate=_to_rotate(volume, headers[volume], mine),
+                    keys=this_host,
+                    rotate=_to_rotate(volume, headers[volume], this_host),
                 )
         barrier(name=f"wait for all hosts: keys of {name} are rotated", label=f"keys of {name}")
 
@@ -84,30 +88,36 @@ def _to_rotate(volume: VolumeKeys, header: Header, keys: VolumesHost) -> frozens
 
 
 def reencrypt(hosts: Hosts) -> None:
-    """Called by every host: one volume gets a new volume key while it is used."""
-    mine = hosts[host.name]
-    volume = _named(hosts, mine.settings.reencrypt_confirm, "reencrypt_confirm")
+    """Re-encrypt the volume in ``volumes_reencrypt_confirm`` with a new volume key, online. Call
+    this on every host.
+    """
+    this_host = hosts[host.name]
+    volume = _named(hosts, this_host.settings.reencrypt_confirm, "reencrypt_confirm")
     headers = _headers(hosts)
-    elsewhere = [item.name for item in headers if item != volume and begun(headers[item])]
-    if elsewhere:
+    in_progress = [item.name for item in headers if item != volume and begun(headers[item])]
+    if in_progress:
         raise OperationError(
-            f"{', '.join(elsewhere)} is being re-encrypted: finish that first, with "
-            f"deploys/reencrypt_volumes.py --data volumes_reencrypt_confirm={elsewhere[0]}"
+            f"{', '.join(in_progress)} is being re-encrypted: finish that first, with "
+            f"deploys/reencrypt_volumes.py --data volumes_reencrypt_confirm={in_progress[0]}"
         )
-    if volume in mine.volumes:
-        reencrypted_volume(name=f"Keys: re-encrypt {volume.name}", volume=volume, keys=mine)
+    if volume in this_host.volumes:
+        reencrypted_volume(name=f"Keys: re-encrypt {volume.name}", volume=volume, keys=this_host)
 
 
 def restore(hosts: Hosts) -> None:
-    """Called by every host: one volume gets its header back."""
-    mine = hosts[host.name]
-    volume = _named(hosts, mine.settings.restore, "restore")
-    if volume in mine.volumes:
-        restored_header(name=f"Keys: restore header of {volume.name}", volume=volume, keys=mine)
+    """Restore the LUKS header of the volume in ``volumes_restore``. Call this on every host."""
+    this_host = hosts[host.name]
+    volume = _named(hosts, this_host.settings.restore, "restore")
+    if volume in this_host.volumes:
+        restored_header(
+            name=f"Keys: restore header of {volume.name}", volume=volume, keys=this_host
+        )
 
 
 def rehearse(hosts: Hosts) -> None:
-    """Called by every host: whoever runs this tries the keys of all its volumes."""
+    """Test that this operator can use the keys and header backup of each volume. Call this on every
+    host.
+    """
     for volume in hosts[host.name].volumes:
         tried_keys(
             name=f"Keys: test the keys of {volume.name}", volume=volume, keys=hosts[host.name]
@@ -115,18 +125,20 @@ def rehearse(hosts: Hosts) -> None:
 
 
 def erase_volume(hosts: Hosts) -> None:
-    """Called by every host: one volume becomes unreadable for ever."""
-    mine = hosts[host.name]
-    volume = erase.named(mine.settings.erase_confirm, _headers(hosts))
-    if volume in mine.volumes:
-        erased_volume(name=f"Keys: erase {volume.name}", volume=volume, keys=mine)
+    """Irreversibly crypto-erase the volume in ``volumes_erase_confirm``. Call this on
+    every host.
+    """
+    this_host = hosts[host.name]
+    volume = erase.named(this_host.settings.erase_confirm, _headers(hosts))
+    if volume in this_host.volumes:
+        erased_volume(name=f"Keys: erase {volume.name}", volume=volume, keys=this_host)
 
 
 def _headers(hosts: Hosts) -> dict[VolumeKeys, Header]:
     def read(name: str) -> dict[VolumeKeys, Header]:
         return once(f"keys on {name}", lambda: observe(name, hosts[name]))
 
-    # Each host reads its own at the same time as the others; then one puts them together.
+    # All hosts read their own headers in parallel first; the results are then combined.
     read(host.name)
     return {volume: header for name in sorted(hosts) for volume, header in read(name).items()}
 
@@ -134,37 +146,42 @@ def _headers(hosts: Hosts) -> dict[VolumeKeys, Header]:
 def _named(hosts: Hosts, name: str, setting: str) -> VolumeKeys:
     volumes = {volume.name: volume for keys in hosts.values() for volume in keys.volumes}
     if name not in volumes:
-        there = ", ".join(sorted(volumes)) or "none"
+        declared = ", ".join(sorted(volumes)) or "none"
         raise OperationError(
             f"volumes_{setting} is {name!r}, which is not a declared LUKS volume: run with --data "
-            f"volumes_{setting}=HOST/VOLUME (declared volumes: {there})"
+            f"volumes_{setting}=HOST/VOLUME (declared volumes: {declared})"
         )
     return volumes[name]
 
 
 def _show(hosts: Hosts, headers: Mapping[VolumeKeys, Header]) -> bool:
-    """Prints what a rotation will do, before any of it is done.
+    """Print a table of each volume's keyslots and planned rotation steps, before any change.
 
-    A refusal of any volume ends the run here.
+    If any volume cannot be rotated, this stops the run.
     """
     table = Table("volume", "current keyslots", "planned steps", title="Key rotation")
-    named = set()
+    matched_confirmations = set()
     for keys in hosts.values():
         for volume in keys.volumes:
             if confirmed_keyslots(volume, keys):
-                named.add(keys.settings.keyslot_confirm)
+                matched_confirmations.add(keys.settings.keyslot_confirm)
             try:
-                seen, _, steps = planned(
+                observed, _, steps = planned(
                     volume, headers[volume], keys, _to_rotate(volume, headers[volume], keys)
                 )
             except ERRORS as error:
                 raise OperationError(f"{volume.name}: {error}") from None
-            now = "\n".join(f"{slot}: {what}" for slot, what in plan.by_slot(seen).items())
-            table.add_row(volume.name, now, "\n".join(map(str, steps)), end_section=True)
-    asked = {keys.settings.keyslot_confirm for keys in hosts.values()} - {"", *named}
-    if asked:
+            current_slots = "\n".join(
+                f"{slot}: {what}" for slot, what in plan.by_slot(observed).items()
+            )
+            table.add_row(volume.name, current_slots, "\n".join(map(str, steps)), end_section=True)
+    invalid = {keys.settings.keyslot_confirm for keys in hosts.values()} - {
+        "",
+        *matched_confirmations,
+    }
+    if invalid:
         raise OperationError(
-            f"volumes_keyslot_confirm: {', '.join(sorted(asked))} is not a keyslot of a declared "
+            f"volumes_keyslot_confirm: {', '.join(sorted(invalid))} is not a keyslot of a declared "
             "volume: use HOST/VOLUME/NUMBER"
         )
     Console(stderr=True).print(table)

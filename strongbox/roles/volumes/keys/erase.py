@@ -1,4 +1,4 @@
-"""Crypto-erase: without its keyslots nobody can read a volume again, whoever had its keys."""
+"""Crypto-erases a LUKS volume: without its keyslots, no key can decrypt the data again."""
 
 from __future__ import annotations
 
@@ -14,35 +14,41 @@ from strongbox.roles.volumes.pin import HeaderMismatchError, Pin, pin_of
 
 
 def named(confirm: str, found: Mapping[VolumeKeys, Header]) -> VolumeKeys:
-    """The one volume whose disk is named by its serial or its LUKS UUID."""
+    """Return the one volume whose disk has *confirm* as its serial number or LUKS UUID.
+
+    :raises OperatorError: if no volume matches, or several do.
+    """
     if not confirm:
         raise OperatorError(
             "nothing is erased without --data volumes_erase_confirm=DISK, where DISK is the serial "
             "number or the LUKS UUID of the one disk to erase"
         )
-    those = []
+    matches = []
     for volume, header in found.items():
-        # The declaration does not prove that the volume is on the disk, which has to say so itself.
+        # The declaration does not prove that the volume is on this disk: the header must have the
+        # UUID.
         is_named = header.whole and {confirm} == header.claimed == {volume.uuid}
         if header.there and (is_named or confirm == header.serial):
-            those.append(volume)
-    if len(those) == 1:
-        return those[0]
-    is_what = (
+            matches.append(volume)
+    if len(matches) == 1:
+        return matches[0]
+    problem = (
         "not the disk of a declared volume (give a damaged or erased disk by its serial number)"
     )
-    if those:
-        is_what = (
-            f"the serial number of several disks ({', '.join(volume.name for volume in those)})"
+    if matches:
+        problem = (
+            f"the serial number of several disks ({', '.join(volume.name for volume in matches)})"
         )
     raise OperatorError(
-        f"volumes_erase_confirm: {confirm!r} is {is_what}; nothing was erased: give the serial "
+        f"volumes_erase_confirm: {confirm!r} is {problem}; nothing was erased: give the serial "
         "number or LUKS UUID of exactly one disk (`lsblk -o NAME,SERIAL,UUID` on the host)"
     )
 
 
 def check(volume: VolumeKeys, found: Header) -> None:
-    """:raises OperatorError: for another volume's disk, or one in use."""
+    """Raise `OperatorError` if the disk is missing, is another volume's, holds other data than
+    LUKS, or is open.
+    """
     check_disk(volume, found)
     if found.signature not in ("", "crypto_LUKS"):
         raise OperatorError(
@@ -59,28 +65,35 @@ def check(volume: VolumeKeys, found: Header) -> None:
 
 
 def done(volume: VolumeKeys, found: Header, records: Records) -> bool:
-    """Whether neither the disk nor the records have anything of the volume."""
+    """Return whether the volume's header and key backups are gone, and its pin is empty."""
     context = volume.context("header")
-    left = records.headers(context) or records.recoveries(context)
-    # Without its signature a header still has its keyslots: only an erasure empties the pin.
+    remaining_backups = records.headers(context) or records.recoveries(context)
+    # A header without its signature still has its keyslots. Only an erase empties the pin.
     is_gone = found.signature == "" and found.newest is None and not found.claimed
-    return is_gone and not left and stored_pin(volume, found) == Pin()
+    return is_gone and not remaining_backups and stored_pin(volume, found) == Pin()
 
 
 def erase(life: Life) -> str:
-    """Erases the header with all keyslots on the disk, then forgets the records; says so."""
-    found = look(life.runner, life.volume)
-    check(life.volume, found)
-    if _is_replaced(life.volume, found):
-        life.run("keys-erase", found, found.serial)
+    """Erase the LUKS header with all keyslots, delete the key backups, and return a message for the
+    operator.
+
+    If the disk was replaced, the key backups and the pin are its successor's, and are kept.
+    """
+    header = look(life.runner, life.volume)
+    check(life.volume, header)
+    if _is_replaced(life.volume, header):
+        life.run("keys-erase", header, header.serial)
         return "erased; the key backups and the pin are kept, as they are another disk's"
-    life.run("keys-erase", found, found.serial, life.volume.uuid)
+    life.run("keys-erase", header, header.serial, life.volume.uuid)
     life.records.forget(life.volume.context("header"))
     return "erased; no key opens it, and its key backups are deleted"
 
 
 def _is_replaced(volume: VolumeKeys, found: Header) -> bool:
-    """A disk and its replacement have the same UUID; only the volume key tells them apart."""
+    """Return whether the pin belongs to a replacement of this disk.
+
+    Both have the same UUID; only the volume key tells them apart.
+    """
     pin = stored_pin(volume, found)
     if pin is None or not pin.volume_key:
         return False

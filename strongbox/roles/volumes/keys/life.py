@@ -1,4 +1,4 @@
-"""Carries the steps of `plan` out on one volume. Does not know how scripts reach the host."""
+"""Executes the key management steps of `plan` on one LUKS volume, through any script runner."""
 
 from __future__ import annotations
 
@@ -43,31 +43,37 @@ def _read(volume: VolumeKeys, said: Sequence[str]) -> Header:
 
 
 def keys_seen(volume: VolumeKeys, found: Header, records: Records) -> KeysSeen:
-    """The volume's keys as its header and the records have them; asks no custody.
+    """Authenticate the header, and return the volume's keys according to it and the key backups.
+    Unwraps no key.
 
-    :raises OperatorError: when the device is not this volume, or its header is damaged or not
+    :raises OperatorError: if the device is not this volume, or its header is damaged or not
         authentic.
     """
     check(volume, found)
     assessed = trust.assess(volume, found, records)
-    seen = _with_records(found.keys, volume, records, assessed.pin)
+    observed = _with_records(found.keys, volume, records, assessed.pin)
     if adoption := assessed.adoption:
-        tokens = tuple(token for token in seen.tokens if token not in adoption.tokens)
-        aside = {(head.context.purpose, head.epoch) for head in adoption.records}
-        escrowed = frozenset(it for it in seen.escrowed if (Purpose.RECOVERY, it) not in aside)
-        backups = frozenset(it for it in seen.backups if (BACKUP, it) not in aside)
-        image = f"{seen.image}~" if adoption.tokens else seen.image
-        return replace(seen, tokens=tokens, escrowed=escrowed, backups=backups, image=image)
-    return seen
+        tokens = tuple(token for token in observed.tokens if token not in adoption.tokens)
+        set_aside = {(head.context.purpose, head.epoch) for head in adoption.records}
+        escrowed = frozenset(
+            epoch for epoch in observed.escrowed if (Purpose.RECOVERY, epoch) not in set_aside
+        )
+        backups = frozenset(epoch for epoch in observed.backups if (BACKUP, epoch) not in set_aside)
+        image = f"{observed.image}~" if adoption.tokens else observed.image
+        return replace(observed, tokens=tokens, escrowed=escrowed, backups=backups, image=image)
+    return observed
 
 
 def formatted(volume: VolumeKeys, records: Records) -> KeysSeen:
-    """What formatting will leave; records may be there of the disk that was the volume before."""
+    """Return the key state that formatting will leave, including any key backups of the volume's
+    previous disk.
+    """
     seen = KeysSeen(frozenset({0}), (Token(0, 1),), image="formatted")
     return _with_records(seen, volume, records, Pin())
 
 
 def _with_records(seen: KeysSeen, volume: VolumeKeys, records: Records, pin: Pin) -> KeysSeen:
+    """Return *seen* with the epochs and digests from the volume's key backups and pin."""
     backups = trust.header_backups(volume, records)
     escrowed = frozenset(item.epoch for item in trust.recovery_keys(volume, records))
     # A backup that is not pinned, such as a rewrapped one, is replaced.
@@ -84,13 +90,15 @@ def _with_records(seen: KeysSeen, volume: VolumeKeys, records: Records, pin: Pin
 
 
 def check(volume: VolumeKeys, found: Header) -> None:
-    """:raises OperatorError: unless it is this volume, whole, and no re-encryption was begun."""
+    """Raise `OperatorError` unless the header is this volume's, is intact, and shows no unfinished
+    re-encryption.
+    """
     check_disk(volume, found)
     plan.check(found.requirements, found.whole, volume.name)
 
 
 def check_disk(volume: VolumeKeys, found: Header) -> None:
-    """:raises OperatorError: when the device is not there, or another volume's."""
+    """Raise `OperatorError` if the device does not exist or has another volume's LUKS UUID."""
     if not found.there:
         raise OperatorError(
             f"{volume.device} does not exist: attach the disk of {volume.name}, or correct its "
@@ -106,7 +114,10 @@ def check_disk(volume: VolumeKeys, found: Header) -> None:
 
 @dataclass(frozen=True)
 class Life:
-    """:param warn: is told what a step had to leave out."""
+    """Carries out key changes on one LUKS volume, and updates its pin and key backups.
+
+    :param warn: called with a message when a step has to skip a test.
+    """
 
     volume: VolumeKeys
     runner: Runner
@@ -115,28 +126,31 @@ class Life:
     warn: Callable[[str], None] = lambda _: None
 
     def look(self) -> tuple[Header, KeysSeen]:
-        found = look(self.runner, self.volume)
-        return found, keys_seen(self.volume, found, self.records)
+        header = look(self.runner, self.volume)
+        return header, keys_seen(self.volume, header, self.records)
 
     def reach(self, goal: Goal | None = None) -> Iterator[Step]:
-        """Does one step after the other until the goal is reached, and yields each when done.
+        """Execute key management steps until the goal is reached, and yield each one when it is
+        done.
 
-        :param goal: otherwise the volume gets what it lacks.
-        :raises OperatorError, CustodyError: whenever this ends, the volume has a known key, and the
-            same call goes on from there.
+        After a failure at any point, the volume still has a recoverable key, and the same call
+        resumes the work.
+
+        :param goal: by default, add only what the volume lacks.
+        :raises OperatorError, CustodyError: if a step fails.
         """
-        found = look(self.runner, self.volume)
-        check(self.volume, found)
-        found = self.authenticated(found)
-        seen = keys_seen(self.volume, found, self.records)
-        goal = goal or plan.goal(seen)
-        while (step := plan.next_step(seen, goal)) is not None:
-            expected = plan.after(seen, step)
-            found = self._do(step, found, seen)
-            check(self.volume, found)
-            found = self.authenticated(found)
-            seen = keys_seen(self.volume, found, self.records)
-            if _outline(seen) != _outline(expected):
+        header = look(self.runner, self.volume)
+        check(self.volume, header)
+        header = self.authenticated(header)
+        observed = keys_seen(self.volume, header, self.records)
+        goal = goal or plan.goal(observed)
+        while (step := plan.next_step(observed, goal)) is not None:
+            expected = plan.after(observed, step)
+            header = self._do(step, header, observed)
+            check(self.volume, header)
+            header = self.authenticated(header)
+            observed = keys_seen(self.volume, header, self.records)
+            if _outline(observed) != _outline(expected):
                 raise OperatorError(
                     f"after the step {str(step)!r} the header of {self.volume.device} is not as "
                     "expected; another program may be changing it: make sure that no other deploy "
@@ -145,34 +159,40 @@ class Life:
             yield step
 
     def authenticate(self) -> list[str]:
-        """Brings the pin up to date, and returns what the operator has to know about that."""
-        found = look(self.runner, self.volume)
-        check_disk(self.volume, found)
-        return pinning.update_pin(self, found)[1]
+        """Read and authenticate the LUKS header, update its pin, and return messages for the
+        operator.
+        """
+        header = look(self.runner, self.volume)
+        check_disk(self.volume, header)
+        return pinning.update_pin(self, header)[1]
 
     def authenticated(self, found: Header) -> Header:
-        """As `authenticate`, for a header that was just read; returns it with its new pin."""
+        """Authenticate a header that was just read, update its pin, and return the header with the
+        new pin.
+        """
         return pinning.update_pin(self, found)[0]
 
     def pin(self, found: Header) -> Pin:
         return trust.stored_pin(self.volume, found) or Pin()
 
     def store_pin(self, found: Header, pin: Pin) -> Header:
-        """Writes the pin to the host if it differs, and returns the header with it."""
+        """Write the pin to the host if it has changed, and return the header with that pin."""
         if pin == trust.stored_pin(self.volume, found):
             return found
         self.run("keys-pin", found, self.volume.uuid, text=(pin.to_json(),))
         return replace(found, pins={**found.pins, self.volume.uuid: pin.to_json()})
 
     def key_of(self, token: Token) -> bytes:
-        """The key of a token, unwrapped by custody now."""
+        """Unwrap and return the key of a LUKS token. A recovery key comes from the key backups."""
         wrapped = token.wrapped or self._record_of(token).wrapped
         return self.custody.unwrap(wrapped, self.volume.context(token.purpose))
 
     def pinned_key(self, found: Header, token: Token) -> bytes:
-        """As `key_of`, but refuses a record that holds another key than the pinned one."""
+        """Unwrap the key of a LUKS token, and reject a backed-up recovery key that does not match
+        its pinned fingerprint.
+        """
         key, entry = self.key_of(token), self.pin(found).entry(token.purpose, token.epoch)
-        # The pin has the digest of a token's wrapped key; a record may have been rewrapped.
+        # The pin has the digest of a token's wrapped key, but a key backup may have been rewrapped.
         if token.wrapped is None and entry and entry.fingerprint:
             fingerprint = key_fingerprint(key, self.volume.uuid, token.purpose, token.epoch)
             if not hmac.compare_digest(fingerprint, entry.fingerprint):
@@ -189,11 +209,15 @@ class Life:
         )
 
     def prove(self, found: Header, token: Token) -> None:
-        """:raises ScriptError: unless the token's key opens its keyslot (any, if it names none)."""
+        """Raise `ScriptError` unless the token's key opens its keyslot (any keyslot, if the token
+        names none).
+        """
         self.run("keys-prove", found, "" if token.slot is None else str(token.slot), keys=(token,))
 
     def opens(self, found: Header, token: Token) -> bool:
-        """Whether a token's key opens its keyslot; other errors are raised."""
+        """Return whether the token's key opens its keyslot. Errors other than a wrong key are
+        raised.
+        """
         try:
             self.prove(found, token)
         except ScriptError as error:
@@ -219,8 +243,11 @@ class Life:
         return image
 
     def proven(self, found: Header) -> Pin:
-        """Returns the pin with the recovery key's fingerprint, once both keys have opened their
-        keyslots: a header that they do not open must not replace a good backup."""
+        """Test both keys against their keyslots, and return the pin with the recovery key's
+        fingerprint added.
+
+        A header that these keys do not open must not replace a good backup.
+        """
         pin = self.pin(found)
         for token in filter(None, map(found.keys.current, Purpose)):
             if not self.opens(found, token):
@@ -234,21 +261,21 @@ class Life:
         return pin
 
     def put_backup(self, found: Header, pin: Pin, epoch: int) -> Header:
-        """Pins and stores a backup of the header, and returns the header with its new pin."""
+        """Pin and store a backup of the LUKS header, and return the header with its new pin."""
 
-        def announce(head: Head, digest: str) -> None:
+        def pin_backup(head: Head, digest: str) -> None:
             nonlocal found
             found = self.store_pin(found, pin.adding(Pinned(BACKUP, epoch, digest, head.sha256)))
 
         context = self.volume.context(BACKUP)
-        self.records.put_header(context, self.volume.uuid, epoch, self.backup(found), announce)
+        self.records.put_header(context, self.volume.uuid, epoch, self.backup(found), pin_backup)
         return self.authenticated(found)
 
     def remove_token(self, found: Header, number: int) -> Header:
         return self._change("keys-token", found, "remove", str(number))
 
     def _do(self, step: Step, found: Header, seen: KeysSeen) -> Header:
-        """Returns the header and pin as they are after the step."""
+        """Execute one key management step, and return the resulting header with its pin."""
         token = step.token
         match step.change:
             case Change.ESCROW:
@@ -284,20 +311,26 @@ class Life:
         key, purpose = recovery.generate().passphrase, Purpose.RECOVERY
         fingerprint = key_fingerprint(key, self.volume.uuid, purpose, epoch)
 
-        def announce(_: Head, digest: str) -> None:
+        def pin_recovery_key(_: Head, digest: str) -> None:
             nonlocal found
             entry = Pinned(str(purpose), epoch, digest, fingerprint)
             found = self.store_pin(found, self.pin(found).adding(entry).dating(entry.identity))
 
         self.records.put_recovery(
-            self.volume.context(purpose), self.volume.uuid, epoch, key, announce
+            self.volume.context(purpose), self.volume.uuid, epoch, key, pin_recovery_key
         )
         return found
 
     def _stage(self, found: Header, token: Token, by: Token) -> Header:
+        """Announce the next key in a LUKS token. A machine key is generated, wrapped and pinned
+        here.
+
+        :param by: the token of an existing key, which authorizes the change.
+        """
         if token.purpose is Purpose.VOLUME:
-            self.key_of(by)  # an operator who cannot unwrap changes nothing, not even the pin
-            # The key itself is dropped here: what is added later is unwrapped from the token.
+            # Fail first if this operator cannot unwrap, so that not even the pin changes.
+            self.key_of(by)
+            # The plaintext key is discarded here: the next step unwraps it from the token.
             key, wrapped = self.custody.new_key(self.volume.context(token.purpose))
             token = replace(token, wrapped=wrapped)
             fingerprint = key_fingerprint(key, self.volume.uuid, token.purpose, token.epoch)
@@ -319,7 +352,9 @@ class Life:
         return self._change("keys-add", found, str(by.slot), str(token.slot), kdf, keys=(by, token))
 
     def _check_retired(self, found: Header, seen: KeysSeen, number: int) -> None:
-        """Before the token of a replaced key is removed, proves that the key opens no keyslot."""
+        """Raise `OperatorError` if a replaced key still opens a keyslot. Called before its token is
+        removed.
+        """
         old = next((token for token in seen.tokens if token.id == number), None)
         current = old and seen.current(old.purpose)
         if not old or not current or old.epoch >= current.epoch:
@@ -349,6 +384,7 @@ class Life:
         text: tuple[str, ...] = (),
         keys: tuple[Token, ...] = (),
     ) -> Header:
+        """Run a host script that changes the LUKS header, and return the new header."""
         return _read(self.volume, self.run(name, found, *rest, text=text, keys=keys))
 
     def run(
@@ -359,17 +395,20 @@ class Life:
         text: tuple[str, ...] = (),
         keys: tuple[Token, ...] = (),
     ) -> Sequence[str]:
-        """The output of a script for the header that was found.
+        """Run a key script on the host, and return its output lines. It refuses any header other
+        than *found*.
 
-        :param text: lines that it is given on stdin.
-        :param keys: tokens whose keys it is given then; they are named when one is wrong.
+        :param text: lines for its stdin.
+        :param keys: tokens whose unwrapped keys follow on stdin. The error names them if a key is
+            wrong.
         """
         stdin = (*text, *(key_line(self.pinned_key(found, token)) for token in keys))
         script = Script(name, (self.volume.device, found.digest, *rest), stdin)
         try:
             return run(self.runner, script)
         except ScriptError as error:
-            # While it is re-encrypted no other key opens the volume: that token has to stay.
+            # During a re-encryption no other key opens the volume, so do not advise removing the
+            # token.
             if error.status != WRONG_KEY or not keys or found.requirements or "go-on" in rest:
                 raise
             named = " or ".join(
@@ -392,7 +431,9 @@ class Life:
 
 
 def _outline(seen: KeysSeen) -> KeysSeen:
-    """What can be told in advance."""
+    """Return the key state without the digests, wrapped keys and pin data that the plan cannot
+    predict.
+    """
     tokens = tuple(replace(token, wrapped=None) for token in seen.tokens)
     backup = "" if seen.backup != seen.image else "current"
     return replace(

@@ -1,8 +1,8 @@
-"""Runs the steps of a volume's keys on its host.
+"""pyinfra operations that change, test, restore or erase the keys of a LUKS volume.
 
-The steps need answers from the host and keys from custody, one after the other, and a header backup
-comes back. So they run inside one function of pyinfra's, through the connection of the host, and
-nothing of what travels there is printed at any verbosity.
+The steps alternate between host commands and unwrapping keys, and a header backup is sent back.
+They therefore run inside one pyinfra FunctionCommand, over the host's connection, and none of that
+traffic is printed at any verbosity.
 """
 
 from __future__ import annotations
@@ -38,11 +38,11 @@ _done = "done: {}".format
 
 
 def observe(name: str, keys: VolumesHost) -> dict[VolumeKeys, Header]:
-    """The headers of the host of that name, as they are now."""
+    """Return the current LUKS header of each volume on the named host."""
     if not keys.volumes:
         return {}
-    looked = _looked(name, keys)
-    return {volume: _header(volume, looked) for volume in keys.volumes}
+    observed = _looked(name, keys)
+    return {volume: _header(volume, observed) for volume in keys.volumes}
 
 
 def _looked(name: str, keys: VolumesHost) -> Looked:
@@ -50,17 +50,19 @@ def _looked(name: str, keys: VolumesHost) -> Looked:
 
 
 def _header(volume: VolumeKeys, looked: Looked) -> Header:
-    found = looked.of(volume.volume)
-    if found.unknown:
+    disk = looked.of(volume.volume)
+    if disk.unknown:
         raise refuse(
-            f"the LUKS header of {volume.name} could not be read: {found.unknown[0]}; check "
+            f"the LUKS header of {volume.name} could not be read: {disk.unknown[0]}; check "
             f"{volume.device} on the host with `cryptsetup luksDump`, then run again"
         )
-    return found.header
+    return disk.header
 
 
 def deviations(name: str, keys: VolumesHost) -> list[str]:
-    """What is missing or too much in the headers of the host of that name, one line each."""
+    """Return one line for each missing or unexpected key or key backup of the named host's LUKS
+    volumes.
+    """
     return [
         f"volume {volume.volume!r}: {item}"
         for volume, header in observe(name, keys).items()
@@ -69,18 +71,22 @@ def deviations(name: str, keys: VolumesHost) -> list[str]:
 
 
 def header_deviations(volume: VolumeKeys, header: Header, keys: VolumesHost) -> list[str]:
-    """Returns what check ``volumes.keys`` reports for one volume. Unwraps no key."""
-    found = (
+    """Return one line for each problem with a volume's LUKS header, keys or key backups. Unwraps no
+    key.
+
+    These are the findings of the check ``volumes.keys``.
+    """
+    findings = (
         []
         if header.whole
         else ["one copy of its LUKS header is damaged: run deploys/site.py, which repairs it"]
     )
     try:
-        seen, goal, steps = planned(volume, header, keys, frozenset())
+        observed, goal, steps = planned(volume, header, keys, frozenset())
         pinning = pin_steps(volume, header, keys.records)
     except ERRORS as error:
-        return [*found, str(error)]
-    return [*found, *plan.notes(seen, goal), *pinning, *map(str, steps)]
+        return [*findings, str(error)]
+    return [*findings, *plan.notes(observed, goal), *pinning, *map(str, steps)]
 
 
 def _does(
@@ -94,7 +100,9 @@ def _does(
 
 
 def _decided(volume: VolumeKeys, keys: VolumesHost, decide: Callable[[Header], T]) -> T:
-    """From the volume's header as it is now; stops the run when nothing may be changed."""
+    """Call *decide* with the volume's current LUKS header and return its result. An error stops the
+    run.
+    """
     try:
         return decide(_header(volume, _looked(host.name, keys)))
     except ERRORS as error:
@@ -108,25 +116,29 @@ def planned(
     rotate: frozenset[Purpose],
     before: Action | None = None,
 ) -> tuple[KeysSeen, Goal, list[plan.Step]]:
-    """
-    :param before: what will be done to the header before these steps are.
-    :raises OperatorError: when nothing may be changed.
+    """Return a volume's observed key state, the goal, and the steps that lead to it.
+
+    :param before: what this run does to the header before these steps.
+    :raises OperatorError: if the keys must not be changed.
     """
     if before is Action.FORMAT:
-        seen = formatted(volume, keys.records)
+        observed = formatted(volume, keys.records)
     else:
         header = found.repaired if before is Action.REPAIR else found
-        seen = keys_seen(volume, header, keys.records)
+        observed = keys_seen(volume, header, keys.records)
     goal = plan.goal(
-        seen,
+        observed,
         rotate,
         confirmed_keyslots(volume, keys),
         keys.settings.extra_keyslots_of(volume.volume),
     )
-    return seen, goal, list(plan.steps(seen, goal))
+    return observed, goal, list(plan.steps(observed, goal))
 
 
 def confirmed_keyslots(volume: VolumeKeys, keys: VolumesHost) -> frozenset[int]:
+    """Return the volume's keyslots whose removal the operator confirmed with
+    ``volumes_keyslot_confirm``.
+    """
     name, _, slot = keys.settings.keyslot_confirm.rpartition("/")
     return frozenset({int(slot)}) if name == volume.name and slot.isdigit() else frozenset()
 
@@ -138,22 +150,22 @@ def changed_keys(
     rotate: frozenset[Purpose] = frozenset(),
     set_up: Action | None = None,
 ) -> Commands:
-    """
-    Gives a volume all keys and records that it must have, and finishes what was begun.
+    """Give a volume the keys and key backups that it lacks, rotate the requested keys, and finish
+    interrupted changes.
 
-    + set_up: what the run does to the volume's header before, FORMAT or REPAIR, or LOOK
+    + set_up: what the run does to the header first: FORMAT, REPAIR, or LOOK if not yet known
     """
-    # When the keys' turn has come, that is done, and only the header itself counts.
+    # At execution time the earlier step has already happened, so only the actual header counts.
     before = None if state.is_executing else set_up
     if before is Action.LOOK:
-        yield StringCommand("true")  # it is told of the volume itself
+        yield StringCommand("true")  # the volume's own operation reports this
         return
 
     def decide(looked: Looked) -> tuple[KeysSeen, Goal, list[plan.Step | str]]:
-        found = _header(volume, looked)
-        seen, goal, steps = planned(volume, found, keys, rotate, before)
-        pinning = [] if before is Action.FORMAT else pin_steps(volume, found, keys.records)
-        return seen, goal, [*pinning, *steps]
+        header = _header(volume, looked)
+        observed, goal, steps = planned(volume, header, keys, rotate, before)
+        pinning = [] if before is Action.FORMAT else pin_steps(volume, header, keys.records)
+        return observed, goal, [*pinning, *steps]
 
     def act(life: Life) -> Iterable[str]:
         yield from life.authenticate()
@@ -161,11 +173,11 @@ def changed_keys(
 
     try:
         looked = settled(question(keys), "the LUKS headers", lambda looked: bool(decide(looked)[2]))
-        seen, goal, steps = decide(looked)
+        observed, goal, steps = decide(looked)
     except ERRORS as error:
         raise refuse(with_volume(volume, error)) from None
     if showing_changes():
-        for note in plan.notes(seen, goal):
+        for note in plan.notes(observed, goal):
             host.log(f"{volume.name}: {note}", logger.warning)
     if not steps:
         host.noop("keys and key backups are up to date")
@@ -175,7 +187,9 @@ def changed_keys(
 
 @operation()
 def reencrypted_volume(volume: VolumeKeys, keys: VolumesHost) -> Commands:
-    """Gives a volume a new volume key and writes all its data anew, or goes on with that."""
+    """Re-encrypt all data of a volume with a new volume key, or resume an interrupted
+    re-encryption.
+    """
     steps = _decided(volume, keys, partial(reencrypt.steps, volume))
     steps[:0] = _decided(volume, keys, lambda found: pin_steps(volume, found, keys.records))
     yield from _does(volume, keys, steps, lambda life: map(_done, Reencryption(life).reach()))
@@ -183,8 +197,9 @@ def reencrypted_volume(volume: VolumeKeys, keys: VolumesHost) -> Commands:
 
 @operation()
 def restored_header(volume: VolumeKeys, keys: VolumesHost) -> Commands:
-    """Puts a damaged header back from the newest sealed backup, and proves that the machine key
-    opens."""
+    """Repair a damaged LUKS header or restore it from the newest backup, then test the
+    machine key.
+    """
     action = _decided(volume, keys, lambda found: restore.decide(volume, found, keys.records))
 
     def act(life: Life) -> Iterable[str]:
@@ -197,7 +212,7 @@ def restored_header(volume: VolumeKeys, keys: VolumesHost) -> Commands:
 
 @operation()
 def erased_volume(volume: VolumeKeys, keys: VolumesHost) -> Commands:
-    """Makes a volume unreadable for ever and forgets its records."""
+    """Crypto-erase a volume irreversibly, and delete its key backups."""
     if _decided(volume, keys, lambda found: erasing.done(volume, found, keys.records)):
         host.noop(f"{volume.name} is erased")
         return
@@ -208,17 +223,19 @@ def erased_volume(volume: VolumeKeys, keys: VolumesHost) -> Commands:
 
 @operation()
 def tried_keys(volume: VolumeKeys, keys: VolumesHost) -> Commands:
-    """Opens a volume's keyslots and its header's backup, and notes in the records who did."""
+    """Test a volume's keys and header backup, and record which key holder ran the test."""
     yield key_command(volume, keys, lambda life: rehearse(life, keys.records_dir))
 
 
 def opened_again(keys: VolumesHost) -> Commands:
-    """Proves that custody has the machine key of each volume, before the host closes them."""
+    """Yield commands that test that each volume's key can be unwrapped and opens it, before the
+    host closes them.
+    """
 
-    def prove(life: Life) -> Iterable[str]:
-        header, seen = life.look()
-        life.prove(header, plan.authority(seen))
+    def verify_key(life: Life) -> Iterable[str]:
+        header, observed = life.look()
+        life.prove(header, plan.authority(observed))
         return ()
 
     for volume in keys.volumes:
-        yield key_command(volume, keys, prove)
+        yield key_command(volume, keys, verify_key)

@@ -1,4 +1,6 @@
-"""Keeps a volume's pin up to date: adopts a volume that has none, and checks rewrapped keys."""
+"""Updates a volume's pin (its header's trusted digests): adopts unpinned volumes and verifies
+rewrapped keys.
+"""
 
 from __future__ import annotations
 
@@ -30,9 +32,10 @@ if TYPE_CHECKING:
 
 
 def pin_steps(volume: VolumeKeys, found: Header, records: Records) -> list[str]:
-    """Describes what `update_pin` will do.
+    """Return one line for each change that `update_pin` would make to the volume's pin, tokens or
+    key backups.
 
-    :raises NotAuthenticError, RecordError:
+    :raises NotAuthenticError, RecordError: if the header or a key backup is not authentic.
     """
     assessed = trust.assess(volume, found, records)
     if assessed.adoption:
@@ -53,9 +56,10 @@ def pin_steps(volume: VolumeKeys, found: Header, records: Records) -> list[str]:
 
 
 def update_pin(life: Life, found: Header) -> tuple[Header, list[str]]:
-    """Returns the header with its new pin, and what the operator has to know.
+    """Authenticate the LUKS header and store its updated pin. Return the header with that pin, and
+    messages for the operator.
 
-    :raises OperatorError, CustodyError: the pin is unchanged then.
+    :raises OperatorError, CustodyError: on failure, which leaves the pin unchanged.
     """
     assessed = trust.assess(life.volume, found, life.records)
     if assessed.adoption:
@@ -64,12 +68,14 @@ def update_pin(life: Life, found: Header) -> tuple[Header, list[str]]:
     found = life.store_pin(found, assessed.pin.adding(*entries))
     checked = zip(assessed.changed, entries, strict=True)
     return found, [
-        f"done: {head.path} holds the pinned key" for head, it in checked if it.fingerprint
+        f"done: {head.path} holds the pinned key" for head, entry in checked if entry.fingerprint
     ]
 
 
 def fingerprinted(life: Life, pin: Pin, token: Token) -> Pinned:
-    """Returns the entry of a key that has just opened its keyslot."""
+    """Return the pin entry, with the key's fingerprint, for a key that has just opened
+    its keyslot.
+    """
     entry = pin.entry(token.purpose, token.epoch) or token_entry(token)
     if entry.fingerprint:
         return entry
@@ -80,14 +86,17 @@ def fingerprinted(life: Life, pin: Pin, token: Token) -> Pinned:
 
 
 def _checked_record(life: Life, found: Header, pin: Pin, head: Head) -> Pinned:
+    """Verify that a changed key backup still holds the volume's recovery key, and return its
+    updated pin entry.
+    """
     entry = pin.entry(Purpose.RECOVERY, head.epoch)
     assert entry is not None
     bound = [token for token in found.keys.bound(Purpose.RECOVERY) if token.epoch == head.epoch]
     if entry.fingerprint:
         life.pinned_key(found, Token(None, head.epoch, purpose=Purpose.RECOVERY))
     elif not bound or found.requirements:
-        return entry  # nothing can prove it, and a new recovery key will replace it
-    # Whoever once had a key can replace a keyslot, so only a known header proves anything.
+        return entry  # it cannot be verified, and a new recovery key will replace it
+    # Anyone who once had a key can replace a keyslot, so only a known header proves anything.
     elif found.image in {pin.adopted, *pin.backed_up()} and life.opens(found, bound[0]):
         entry = fingerprinted(life, pin, bound[0])
     else:
@@ -96,8 +105,13 @@ def _checked_record(life: Life, found: Header, pin: Pin, head: Head) -> Pinned:
 
 
 def _adopt(life: Life, found: Header, pin: Pin, adoption: Adoption) -> tuple[Header, list[str]]:
-    volume, said = life.volume, []
-    unpinned = replace(found, pins={})  # a confirmation overrides what the former pin says
+    """Verify a header that has no trusted pin, discard keys that cannot be authenticated, and store
+    a pin for it.
+
+    Return the header with its pin, and messages for the operator.
+    """
+    volume, messages = life.volume, []
+    unpinned = replace(found, pins={})  # a confirmation overrides the former pin
     try:
         if adoption.backup:
             _compare(life, found, adoption.backup)
@@ -107,41 +121,54 @@ def _adopt(life: Life, found: Header, pin: Pin, adoption: Adoption) -> tuple[Hea
         raise trust.mismatch(volume, error, f" {trust.confirmation(volume)}") from None
     for token in adoption.tokens:
         found = life.remove_token(found, token.id)
-        said.append(f"removed token {token.id}: its {token.purpose.label} cannot be authenticated")
+        messages.append(
+            f"removed token {token.id}: its {token.purpose.label} cannot be authenticated"
+        )
     for head in adoption.records:
         path = life.records.set_aside(head)
-        said.append(f"{head.path} cannot be authenticated and is not used: renamed to {path.name}")
+        messages.append(
+            f"{head.path} cannot be authenticated and is not used: renamed to {path.name}"
+        )
     pin = pin.with_dates_of(life.pin(found))
     found = life.store_pin(found, replace(pin, adopted=found.image))
     keys = filter(None, map(found.keys.current, Purpose))
     taken = ", ".join(f"{token.purpose.label} of epoch {token.epoch}" for token in keys)
-    said.append(
+    messages.append(
         f"pinned the LUKS header in {PIN_DIR}; taken on trust as found: volume key, {taken}. If "
         "others could write to this disk or to the key backups before, see `strongbox help "
         "volume-keys`"
     )
-    return found, said
+    return found, messages
 
 
 def _compare(life: Life, found: Header, head: Head) -> None:
-    """:raises HeaderMismatchError: unless the header can have developed from that backup."""
+    """Raise `HeaderMismatchError` unless legitimate key changes can have led from the backup to the
+    current header.
+    """
     backup = read_backup(life.records.open_header(head.context, head.path))
     if backup is None:
         raise NotAuthenticError(
             f"the header backup {head.path} is not a LUKS header: restore it from version control"
         )
-    known = pin_of(backup.metadata)
-    known = replace(known, next_volume_key=known.next_volume_key or ANY_KEY)
-    present = pin_of(found.metadata)
-    check_not_replaced(present, known)
+    backup_pin = pin_of(backup.metadata)
+    backup_pin = replace(backup_pin, next_volume_key=backup_pin.next_volume_key or ANY_KEY)
+    current_pin = pin_of(found.metadata)
+    check_not_replaced(current_pin, backup_pin)
     if trust.was_set_up_here(life.volume, found):  # an interrupted rotation has added keys
-        newer = [it for it in present.entries if it.epoch > known.epochs.get(it.purpose, 0)]
-        known = known.adding(*newer)
-    check_header(found.metadata, known)
+        newer = [
+            entry
+            for entry in current_pin.entries
+            if entry.epoch > backup_pin.epochs.get(entry.purpose, 0)
+        ]
+        backup_pin = backup_pin.adding(*newer)
+    check_header(found.metadata, backup_pin)
 
 
 def _proven_keys(life: Life, found: Header, pin: Pin) -> list[Pinned]:
-    """:raises HeaderMismatchError: when the key of a token does not open its keyslot."""
+    """Test each available key against its keyslot, and return the keys' fingerprinted pin entries.
+
+    :raises HeaderMismatchError: if a token's key does not open its keyslot.
+    """
     escrowed = {head.epoch for head in trust.recovery_keys(life.volume, life.records)}
     if found.requirements:  # during a re-encryption, only the machine key opens the volume
         escrowed = set()
@@ -149,7 +176,7 @@ def _proven_keys(life: Life, found: Header, pin: Pin) -> list[Pinned]:
     for token in found.keys.tokens:
         if token.slot not in found.keys.keyslots or not (token.wrapped or token.epoch in escrowed):
             continue
-        # It then needs both of its keyslots.
+        # During a re-encryption the key needs both of its keyslots, so none is named.
         if not life.opens(found, replace(token, slot=None) if found.requirements else token):
             raise HeaderMismatchError(
                 f"the {token.purpose.label} of token {token.id} does not open keyslot {token.slot}"

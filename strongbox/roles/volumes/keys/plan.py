@@ -1,16 +1,16 @@
-"""The life of a volume's keys after it was formatted, one step at a time. Pure.
+"""Plans the key changes of a formatted LUKS volume, one step at a time. Pure.
 
-A volume that is complete has two keyslots: one that its machine key opens and one that its recovery
-key opens, each named by a token; the wrapped recovery key and a sealed backup of the header, taken
-after the last change, lie in the records on the operator's machine.
+A complete volume has two keyslots, one for its machine key and one for its recovery key, each named
+by a LUKS2 token. The key backups on the operator's machine hold the wrapped recovery key and an
+encrypted header backup, taken after the last change.
 
-Nothing is remembered between steps. `next_step` decides on one from what the header and the records
-say, and the key it needs is unwrapped anew from there. So a run that was killed after any step
-is finished by the next one, and a key that could not be unwrapped again is never relied on.
+No state is kept between steps. `next_step` chooses a step from the header and the key backups, and
+the key that it needs is unwrapped from there again. So the next run finishes one that was killed
+after any step, and a key that cannot be unwrapped is never relied on.
 
-A new key is announced before it is added: its wrapped form and the keyslot it will have are staged
-in a token of the type ``strongbox-next``, a recovery key's in a record before that. There is no
-moment at which a keyslot holds a key that only a process knows.
+A new key is announced before it is added: its wrapped form and future keyslot are staged in a token
+of type ``strongbox-next``, and a recovery key is backed up before that. A keyslot therefore never
+holds a key that exists only in a process's memory.
 """
 
 from __future__ import annotations
@@ -23,14 +23,18 @@ from strongbox.roles.common.errors import OperatorError
 from strongbox.roles.volumes.pin import BACKUP
 from strongbox.roles.volumes.token import KEYSLOTS, KeysSeen, Purpose, Token
 
-TOKENS = 32  # of LUKS2
+TOKENS = 32  # the number of tokens in a LUKS2 header
 _NO_TOKEN = Token(None, 0)
 
 
 @dataclass(frozen=True)
 class Goal:
-    """Epochs that the keys shall have at least, unknown keyslots that may be removed, and
-    those that are declared (``volumes_extra_keyslots``)."""
+    """The desired state of a volume's keys.
+
+    :param epochs: the minimum epoch (rotation counter) of the machine key and of the recovery key.
+    :param kill: unknown keyslots that may be removed.
+    :param extra: additional keyslots that ``volumes_extra_keyslots`` allows.
+    """
 
     epochs: Mapping[Purpose, int]
     kill: frozenset[int]
@@ -43,10 +47,11 @@ def goal(
     kill: frozenset[int] = frozenset(),
     extra: frozenset[int] = frozenset(),
 ) -> Goal:
-    """What to reach. A rotation that was begun is finished.
+    """Return the key epochs that the volume must reach, which includes finishing an interrupted
+    rotation.
 
-    One that is asked for always ends with a key that this run generates: anyone can make a header
-    look as if one was begun, and whoever began it may be the reason for this one.
+    A requested rotation always ends with a key that this run generates: anyone can make a header
+    look as if a rotation had begun, and the person who began it may be the reason for this one.
     """
     epochs = {purpose: _epoch(seen, purpose, purpose in rotate) for purpose in Purpose}
     return Goal(epochs, kill, extra)
@@ -68,17 +73,19 @@ def _epoch(seen: KeysSeen, purpose: Purpose, rotate: bool) -> int:
 
 
 class Change(Enum):
-    """The value is for people."""
+    """The kinds of key management step. Each value is the message template that describes
+    the step.
+    """
 
-    #: Makes a recovery key and keeps it, wrapped, in the records.
+    #: Generates a recovery key and stores it, wrapped, in the key backups.
     ESCROW = "create and back up a new {label}, epoch {token.epoch}"
     #: Announces the next key in a token, before it is added.
     STAGE = "{made} new {label}, epoch {token.epoch}, for keyslot {token.slot}"
-    #: Adds the announced key, by the authority of a key that is known.
+    #: Adds the announced key to its keyslot, using an existing key.
     ADD = "add the new {label} in keyslot {token.slot}"
-    #: Turns the announcement into the key's token, once the key has opened its keyslot.
+    #: Turns the staged token into the key's regular token, once the key has opened its keyslot.
     BIND = "test the new {label} against keyslot {token.slot}, and write its token"
-    #: Removes a keyslot, once the key of the token has opened its own.
+    #: Removes a keyslot, after testing that the step's token still opens its own.
     KILL = "remove keyslot {number}, after testing the {label}"
     REMOVE_TOKEN = "remove token {number}: {why}"  # noqa: S105
     BACKUP = "back up the LUKS header"
@@ -87,7 +94,10 @@ class Change(Enum):
 
 @dataclass(frozen=True)
 class Step:
-    """:param number: of the keyslot or the token that is removed."""
+    """One planned change to a volume's keyslots, tokens or key backups.
+
+    :param number: the keyslot or token that is removed.
+    """
 
     change: Change
     token: Token = _NO_TOKEN
@@ -96,12 +106,15 @@ class Step:
 
     def __str__(self) -> str:
         purpose = self.token.purpose
-        made = "create a" if purpose is Purpose.VOLUME else "announce the"
-        return self.change.value.format(label=purpose.label, made=made, **vars(self))
+        verb = "create a" if purpose is Purpose.VOLUME else "announce the"
+        return self.change.value.format(label=purpose.label, made=verb, **vars(self))
 
 
 def next_step(seen: KeysSeen, goal: Goal) -> Step | None:
-    """:raises OperatorError: when no key of the volume is known."""
+    """Return the next step towards the goal, or None if the goal is reached.
+
+    :raises OperatorError: if a key that the step needs is not available.
+    """
     for purpose in Purpose:
         if step := _reach(seen, purpose, goal.epochs[purpose]):
             return step
@@ -109,7 +122,9 @@ def next_step(seen: KeysSeen, goal: Goal) -> Step | None:
 
 
 def _reach(seen: KeysSeen, purpose: Purpose, epoch: int) -> Step | None:
-    """The next step towards a key of this epoch, None when there is one with its token."""
+    """Return the next step towards a key of this purpose and epoch, or None once it has its keyslot
+    and token.
+    """
     current = seen.current(purpose)
     if current is not None and current.epoch >= epoch:
         if purpose is Purpose.RECOVERY and current.epoch not in seen.escrowed:
@@ -147,6 +162,7 @@ def _reach(seen: KeysSeen, purpose: Purpose, epoch: int) -> Step | None:
 
 
 def _free(count: int, taken: Set[int | None], what: str) -> int:
+    """Return the lowest keyslot or token number that is not taken."""
     free = next((number for number in range(count) if number not in taken), None)
     if free is None:
         raise OperatorError(
@@ -157,22 +173,24 @@ def _free(count: int, taken: Set[int | None], what: str) -> int:
 
 
 def _tidy(seen: KeysSeen, goal: Goal) -> Step | None:
-    """Removes what a newer key has replaced, and renews the records."""
-    keep = {purpose: token for purpose in Purpose if (token := seen.current(purpose))}
-    kept = {token.slot for token in keep.values()}
-    # Before a keyslot goes, too.
+    """Return the next step that removes a replaced key or updates the key backups, or None if none
+    is left.
+    """
+    current_tokens = {purpose: token for purpose in Purpose if (token := seen.current(purpose))}
+    current_slots = {token.slot for token in current_tokens.values()}
+    # The header is also backed up before a keyslot is removed.
     backup = Step(Change.BACKUP) if seen.backup != seen.image else None
-    # First, as a replaced key's token stays while that key opens any keyslot.
+    # Confirmed keyslots go first: a replaced key's token stays while that key opens any keyslot.
     for slot in sorted(goal.kill & seen.unknown):
-        return backup or Step(Change.KILL, keep[Purpose.VOLUME], slot)
+        return backup or Step(Change.KILL, current_tokens[Purpose.VOLUME], slot)
     for token in seen.tokens:
-        if token in keep.values():
+        if token in current_tokens.values():
             continue
-        if token.staged or token.slot in kept or token.slot not in seen.keyslots:
+        if token.staged or token.slot in current_slots or token.slot not in seen.keyslots:
             why = "its key has been replaced"
             return Step(Change.REMOVE_TOKEN, number=token.id, why=why)
         assert token.slot is not None
-        return backup or Step(Change.KILL, keep[token.purpose], token.slot)
+        return backup or Step(Change.KILL, current_tokens[token.purpose], token.slot)
     for damaged in sorted(seen.damaged):
         return Step(Change.REMOVE_TOKEN, number=damaged, why="it cannot be read")
     forget = Step(Change.FORGET)
@@ -180,7 +198,9 @@ def _tidy(seen: KeysSeen, goal: Goal) -> Step | None:
 
 
 def authority(seen: KeysSeen) -> Token:
-    """The token of the key by which another may be added."""
+    """Return the token of an existing key with which to authorize changes: the machine key, or else
+    the recovery key.
+    """
     machine, recovery = (seen.current(purpose) for purpose in Purpose)
     if machine is not None:
         return machine
@@ -194,8 +214,10 @@ def authority(seen: KeysSeen) -> Token:
 
 
 def after(seen: KeysSeen, step: Step) -> KeysSeen:
-    """What will be seen after the step; a changed header's image is not known, only that it
-    differs."""
+    """Return the key state that is expected after the step.
+
+    The digest of a changed header cannot be predicted, so it is only marked as different.
+    """
     token, tokens, keyslots, damaged = step.token, seen.tokens, seen.keyslots, seen.damaged
     match step.change:
         case Change.ESCROW:
@@ -232,21 +254,27 @@ def after(seen: KeysSeen, step: Step) -> KeysSeen:
 
 
 def backup_epoch(seen: KeysSeen) -> int:
-    """Of the next header backup."""
+    """Return the epoch for the next header backup: above all earlier ones, and at least the machine
+    key's.
+    """
     machine = seen.current(Purpose.VOLUME)
     newest = max([*seen.backups, seen.announced.get(BACKUP, 0)])
     return max(newest + 1, machine.epoch if machine else 1)
 
 
 def steps(seen: KeysSeen, goal: Goal) -> Iterator[Step]:
-    """All steps from here to the goal, for people; `next_step` decides on each again."""
+    """Yield all steps to the goal, for display. At execution, `next_step` chooses each
+    one again.
+    """
     while (step := next_step(seen, goal)) is not None:
         yield step
         seen = after(seen, step)
 
 
 def notes(seen: KeysSeen, goal: Goal) -> list[str]:
-    """What is left alone, for people: one line each."""
+    """Return one warning for each unknown keyslot that is neither declared nor confirmed for
+    removal.
+    """
     return [
         f"keyslot {slot} holds neither the machine key nor the recovery key, and is left alone: "
         "remove it with deploys/rotate_volume_keys.py --data "
@@ -256,9 +284,9 @@ def notes(seen: KeysSeen, goal: Goal) -> list[str]:
 
 
 def check(requirements: tuple[str, ...], whole: bool, name: str = "HOST/VOLUME") -> None:
-    """
+    """Raise `OperatorError` if the LUKS header is damaged or a re-encryption is unfinished.
+
     :param name: the volume, for the command in the error message.
-    :raises OperatorError: when the header is damaged or a re-encryption was begun.
     """
     if not whole:
         raise OperatorError(
@@ -275,9 +303,13 @@ def check(requirements: tuple[str, ...], whole: bool, name: str = "HOST/VOLUME")
 
 
 def by_slot(seen: KeysSeen) -> Mapping[int, str]:
-    """What each keyslot is for, for people and for evidence."""
-    named = {token.slot: f"{token.purpose.label}, epoch {token.epoch}" for token in seen.tokens}
+    """Return a description of the key in each keyslot, by keyslot number, for display and
+    reports.
+    """
+    descriptions = {
+        token.slot: f"{token.purpose.label}, epoch {token.epoch}" for token in seen.tokens
+    }
     return {
-        slot: named.get(slot, "another program's" if slot in seen.others else "unknown")
+        slot: descriptions.get(slot, "another program's" if slot in seen.others else "unknown")
         for slot in sorted(seen.keyslots)
     }

@@ -1,8 +1,8 @@
-"""Gives a volume a new volume key and writes all its data anew under it, while it is in use.
+"""Re-encrypts all data of a LUKS volume with a new volume key, while the volume is in use.
 
-Backups of the header are taken before, once the re-encryption has begun (from then on an older one
-would destroy data) and at the end. cryptsetup keeps only the keyslots of the key it is given, so
-the recovery key is added again at the end, the same one as before.
+The header is backed up before the re-encryption, once it has begun (restoring an older backup would
+then destroy data), and at the end. cryptsetup keeps only the keyslots of the key that it is given,
+so the same recovery key is added again at the end.
 """
 
 from __future__ import annotations
@@ -30,8 +30,9 @@ def begun(found: Header) -> bool:
 
 
 def ended(found: Header) -> bool:
-    """Whether a re-encryption went on without its run, and came to its end: nobody has added the
-    recovery key again."""
+    """Return whether a re-encryption completed after its run was interrupted, so that the recovery
+    key still lacks a keyslot.
+    """
     if begun(found) or not found.keys.of(Purpose.RECOVERY) or found.keys.bound(Purpose.RECOVERY):
         return False
     # Anyone can remove that keyslot, so the pin has to agree.
@@ -43,7 +44,7 @@ def ended(found: Header) -> bool:
 
 
 def steps(volume: VolumeKeys, found: Header) -> list[str]:
-    """What `Reencryption` will do, for people."""
+    """Return a description of each remaining step of the volume's re-encryption, for display."""
     _check(volume, found)
     if ended(found):
         return [FINISH]
@@ -59,53 +60,56 @@ def _check(volume: VolumeKeys, found: Header, offline: bool = False) -> None:
 
 @dataclass(frozen=True)
 class Reencryption:
-    """:param offline: work on a volume that is not open, for tests without a device mapper."""
+    """Carries out or resumes the re-encryption of one LUKS volume.
+
+    :param offline: allow a volume that is not open, for tests without a device mapper.
+    """
 
     life: Life
     offline: bool = False
 
     def reach(self) -> Iterator[str]:
-        """Begins or goes on, and yields what was done.
+        """Begin or resume the re-encryption, and yield a description of each completed step.
 
-        :raises OperatorError, CustodyError: whenever this ends, the same call goes on from there.
+        :raises OperatorError, CustodyError: if a step fails. The same call resumes from that point.
         """
         _check(self.life.volume, look(self.life.runner, self.life.volume), self.offline)
         yield from self.life.authenticate()
-        found = self._look()
-        if ended(found):
+        header = self._look()
+        if ended(header):
             yield from map(str, self.life.reach())
             yield FINISH
             return
-        if not begun(found):
+        if not begun(header):
             yield from map(str, self.life.reach())
-            found = self._look()
-            token = plan.authority(found.keys)
+            header = self._look()
+            token = plan.authority(header.keys)
             # The recovery key loses its keyslot, and only its fingerprint can authenticate it then.
-            found = self.life.store_pin(found, self.life.proven(found))
+            header = self.life.store_pin(header, self.life.proven(header))
             self.life.run(
                 "keys-reencrypt",
-                found,
+                header,
                 "begin",
                 str(token.slot),
                 self.life.volume.uuid,
                 keys=(token,),
             )
             yield BEGIN
-            found = self._look()
-        self.life.prove(found, replace(plan.authority(found.keys), slot=None))
-        # Whatever is restored from now on must say that it was begun.
+            header = self._look()
+        self.life.prove(header, replace(plan.authority(header.keys), slot=None))
+        # From now on, any backup that is restored must show that the re-encryption has begun.
         pin, backups = (
-            self.life.pin(found),
+            self.life.pin(header),
             trust.header_backups(self.life.volume, self.life.records),
         )
         epoch = max([pin.newest(HEADER), *(item.epoch for item in backups)]) + 1
-        found = self.life.put_backup(found, pin, epoch)
+        header = self.life.put_backup(header, pin, epoch)
         yield BACKUP
-        self.life.run("keys-reencrypt", found, "go-on", keys=(plan.authority(found.keys),))
+        self.life.run("keys-reencrypt", header, "go-on", keys=(plan.authority(header.keys),))
         yield GO_ON
         yield from map(str, self.life.reach())
 
     def _look(self) -> Header:
-        found = look(self.life.runner, self.life.volume)
-        _check(self.life.volume, found, self.offline)
-        return self.life.authenticated(found)
+        header = look(self.life.runner, self.life.volume)
+        _check(self.life.volume, header, self.offline)
+        return self.life.authenticated(header)

@@ -1,4 +1,4 @@
-"""Tries what the loss of a key or a header would need, and changes nothing on the host."""
+"""Recovery drill: tests a volume's keys and header backup without changing the host."""
 
 from __future__ import annotations
 
@@ -14,23 +14,25 @@ from strongbox.roles.volumes.token import Purpose
 
 
 def rehearse(life: Life, records_dir: str) -> Iterator[str]:
-    """Both keys open their keyslots, and the newest header backup is the header that they open. So
-    whoever runs this could unlock the volume, also after its header was lost.
+    """Test that both keys open their keyslots and that the newest header backup is current, and
+    record the test.
 
-    :raises OperatorError, CustodyError: when any of it fails.
+    Passing shows that this operator could unlock the volume, even after the loss of its header.
+
+    :raises OperatorError, CustodyError: if any test fails.
     """
     volume = life.volume
-    found, seen = life.look()
+    header, observed = life.look()
     for purpose in Purpose:
-        token = seen.current(purpose)
+        token = observed.current(purpose)
         if token is None:
             raise OperatorError(
                 f"{volume.name} has no {purpose.label}: run deploys/site.py, which adds it"
             )
-        life.prove(found, token)
+        life.prove(header, token)
     backups = life.records.headers(volume.context("header"))
     image = life.records.open_header(volume.context("header"), backups[0].path) if backups else b""
-    if hashlib.sha256(image).hexdigest() != found.image:
+    if hashlib.sha256(image).hexdigest() != header.image:
         raise OperatorError(
             f"the newest header backup of {volume.name} does not match its current header: run "
             "deploys/site.py to take a new one"
@@ -41,31 +43,35 @@ def rehearse(life: Life, records_dir: str) -> Iterator[str]:
 
 
 def untried(keys: VolumesHost, days: int) -> list[str]:
-    """Who has not opened a volume's keys for so many days, one line each."""
-    today, found = datetime.datetime.now(datetime.UTC).date(), []
+    """Return one line for each key holder and volume without a key test in the last *days* days."""
+    today, findings = datetime.datetime.now(datetime.UTC).date(), []
     for holder in keys.custody().holders():
-        known = tried.days(keys.records_dir, holder)
+        drill_dates = tried.days(keys.records_dir, holder)
         for volume in keys.volumes:
-            last = known.get(volume.name)
+            last = drill_dates.get(volume.name)
             if last is not None and last > today:
-                found.append(
+                findings.append(
                     f"volume {volume.volume!r}: the key test of {holder} is dated {last}, which "
                     "is in the future: correct that operator's clock, and run deploys/try_keys.py"
                 )
             elif last is None or (today - last).days > days:
                 when = f"since {last}" if last else "yet"
-                found.append(
+                findings.append(
                     f"volume {volume.volume!r}: {holder} has not tested its keys {when}; "
                     f"custody_try_days requires a test every {days} days: pyinfra INVENTORY "
                     "deploys/try_keys.py"
                 )
-    return found
+    return findings
 
 
 def last_tried(keys: VolumesHost) -> str:
-    def last(holder: str) -> Sequence[datetime.date]:
-        known = tried.days(keys.records_dir, holder)
-        return [known[volume.name] for volume in keys.volumes if volume.name in known]
+    """Return a summary with, for each key holder, the oldest of the volumes' latest key tests."""
+
+    def list_drill_dates(holder: str) -> Sequence[datetime.date]:
+        drill_dates = tried.days(keys.records_dir, holder)
+        return [drill_dates[volume.name] for volume in keys.volumes if volume.name in drill_dates]
 
     holders = keys.custody().holders()
-    return ", ".join(f"{min(days)} by {holder}" for holder in holders if (days := last(holder)))
+    return ", ".join(
+        f"{min(days)} by {holder}" for holder in holders if (days := list_drill_dates(holder))
+    )

@@ -1,4 +1,4 @@
-"""Puts a LUKS header that is damaged or not authentic back from the newest sealed backup."""
+"""Repairs a damaged or tampered LUKS header, or restores it from the newest backup."""
 
 from __future__ import annotations
 
@@ -30,14 +30,20 @@ _LINE = 65536  # characters
 
 
 class Remedy(Enum):
-    """What a damaged header needs; the value says it to the operator."""
+    """The ways to fix a damaged LUKS header. Each value is the description that the
+    operator sees.
+    """
 
     REPAIR = "repair the damaged copy of the header from the intact copy"
     RESTORE = "restore the header from the newest backup, unless the present one is intact"
 
 
 def decide(volume: VolumeKeys, found: Header, records: Records) -> Remedy:
-    """:raises OperatorError: when there is nothing to restore from, or it would do harm."""
+    """Return whether the LUKS header is to be repaired from its intact copy or restored from a
+    backup.
+
+    :raises OperatorError: if there is no usable backup, or restoring would do harm.
+    """
     check_disk(volume, found)
     if found.signature not in ("", "crypto_LUKS"):
         raise OperatorError(
@@ -64,12 +70,13 @@ def decide(volume: VolumeKeys, found: Header, records: Records) -> Remedy:
 
 
 def _is_authentic(volume: VolumeKeys, found: Header, records: Records) -> bool:
-    """Whether the header has a copy that is whole and that nothing speaks against."""
+    """Return whether the LUKS header has an intact copy that passes authentication."""
     if found.newest is None:
         return False
     try:
         if trust.stored_pin(volume, found) is None:
-            # Either may be the older one then, so the operator has to confirm the backup.
+            # Without a pin, either header or backup may be older, so the operator must confirm the
+            # backup.
             trust.own_pin(volume, found, records)
             return not volume.confirmed
         trust.assess(replace(volume, confirmed=False), found, records)
@@ -79,7 +86,9 @@ def _is_authentic(volume: VolumeKeys, found: Header, records: Records) -> bool:
 
 
 def _pinned_backup(volume: VolumeKeys, found: Header, records: Records) -> Head:
-    """Returns the newest backup, unless the pin names another one."""
+    """Return the newest header backup. Raise an error if the host has pinned another one, unless
+    the operator confirmed it.
+    """
     newest, pin = trust.header_backups(volume, records)[0], trust.stored_pin(volume, found)
     if pin and not volume.confirmed and newest.sha256 not in pin.backed_up():
         raise trust.NotAuthenticError(
@@ -92,25 +101,27 @@ def _pinned_backup(volume: VolumeKeys, found: Header, records: Records) -> Head:
 
 
 def restore(life: Life) -> tuple[Remedy, str]:
-    """Restores, proves that the machine key opens, and says what was done.
+    """Repair or restore the LUKS header and test the machine key. Return the remedy and the test
+    result as text.
 
-    :raises OperatorError: when the header is intact, or newer than the backup.
+    :raises OperatorError: if the header is intact or newer than the backup, or the machine key does
+        not open it afterwards.
     """
     volume = life.volume
-    found = look(life.runner, volume)
-    action = decide(volume, found, life.records)
+    header = look(life.runner, volume)
+    action = decide(volume, header, life.records)
     if action is Remedy.REPAIR:
-        life.run("keys-restore", found, volume.uuid, "repair")
+        life.run("keys-restore", header, volume.uuid, "repair")
     else:
-        is_authentic = _is_authentic(volume, found, life.records)
-        if is_authentic and (slot := _intact(life, found)) is not None:
+        is_authentic = _is_authentic(volume, header, life.records)
+        if is_authentic and (slot := _intact(life, header)) is not None:
             raise OperatorError(
                 f"the header of {volume.device} is intact: the machine key opens keyslot {slot}, "
                 "so there is nothing to restore. To open the volume, run deploys/unlock.py"
             )
-        _from_backup(life, found, is_authentic)
-    found = look(life.runner, volume)
-    slot = _opened(life, found) if found.whole else None
+        _from_backup(life, header, is_authentic)
+    header = look(life.runner, volume)
+    slot = _opened(life, header) if header.whole else None
     if slot is None:
         raise OperatorError(
             f"the LUKS header of {volume.device} was "
@@ -138,7 +149,7 @@ def _from_backup(life: Life, found: Header, is_authentic: bool) -> None:
 
 
 def _pin_for(life: Life, found: Header, backup: Copy, head: Head) -> Pin:
-    """Returns the pin for a restored header, which may be from before an interrupted rotation."""
+    """Return the pin for a restored header, which may date from before an interrupted rotation."""
     former = life.pin(found)
     try:
         pin = pin_of(backup.metadata)
@@ -150,12 +161,14 @@ def _pin_for(life: Life, found: Header, backup: Copy, head: Head) -> Pin:
             f"refusing to restore the header backup {head.path}, as {error}: get the right backup "
             "from version control"
         ) from None
-    kept = (*former.of(Purpose.RECOVERY), *former.of(BACKUP))
-    return pin.adding(Pinned(BACKUP, head.epoch, "", head.sha256), *kept).with_dates_of(former)
+    retained_entries = (*former.of(Purpose.RECOVERY), *former.of(BACKUP))
+    return pin.adding(Pinned(BACKUP, head.epoch, "", head.sha256), *retained_entries).with_dates_of(
+        former
+    )
 
 
 def _check(volume: VolumeKeys, found: Header, image: bytes) -> Copy:
-    """Returns the backup's header, unless restoring it would do harm."""
+    """Parse a header backup and return it. Raise `OperatorError` if restoring it would do harm."""
     backup = read_backup(image)
     if backup is None or backup.uuid != volume.uuid:
         raise OperatorError(
@@ -182,14 +195,17 @@ def _keys(metadata: Any) -> Any:
 
 
 def _opened(life: Life, found: Header) -> int | None:
-    """The keyslot that the machine key opens, None when it does not or has no token."""
+    """Return the keyslot that the machine key opens, or None if the key fails or has no token."""
     token = found.keys.machine
     return token.slot if token is not None and life.opens(found, token) else None
 
 
 def _intact(life: Life, found: Header) -> int | None:
-    """As `_opened`, but None also when an escrowed recovery key fails, or cryptsetup rejects the
-    header although its checksums are right."""
+    """Return the machine key's keyslot if the header is fully usable, otherwise None.
+
+    It is unusable if the machine key or an escrowed recovery key fails, or if cryptsetup rejects it
+    despite correct checksums.
+    """
     token = found.keys.current(Purpose.RECOVERY)
     escrowed = {item.epoch for item in trust.recovery_keys(life.volume, life.records)}
     try:

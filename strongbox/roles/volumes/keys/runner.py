@@ -17,31 +17,36 @@ Act = Callable[[Life], Iterable[str]]
 
 
 def on_host(of: Any) -> Runner:
-    """Runs scripts on a host of pyinfra's, as root, and prints neither what goes in nor out."""
+    """Return a function that runs scripts as root on a pyinfra host, without printing their input
+    or output.
+    """
 
     def runner(script: Script) -> Result:
-        # pyinfra tells only whether a command succeeded.
+        # pyinfra reports only success or failure, so the exit status is echoed.
         command = StringCommand(f"{script.command}; echo {_STATUS}$?")
         _, output = of.run_shell_command(
             command, print_output=False, print_input=False, _sudo=True, _stdin=script.input or None
         )
         lines = output.stdout_lines
         if not lines or not lines[-1].startswith(_STATUS):
-            said = "; ".join(output.stderr_lines) or "the connection was lost"
-            return Result(1, (), [f"{of.name}: {script.name} did not finish: {said}"])
+            error_text = "; ".join(output.stderr_lines) or "the connection was lost"
+            return Result(1, (), [f"{of.name}: {script.name} did not finish: {error_text}"])
         return Result(int(lines[-1].removeprefix(_STATUS)), lines[:-1], output.stderr_lines)
 
     return runner
 
 
 def with_volume(volume: VolumeKeys, error: Exception) -> str:
-    """Returns the error's message, prefixed with the volume's name unless it begins with that."""
+    """Return the error's message, prefixed with the volume's name unless it begins with that."""
     return str(error) if str(error).startswith(volume.name) else f"{volume.name}: {error}"
 
 
 def _carry_out(state: Any, host: Any, volume: VolumeKeys, keys: VolumesHost, act: Act) -> bool:
-    """For FunctionCommand: pyinfra passes the first two to functions whose arguments have these
-    names, and takes False for a failure."""
+    """Run *act* on the volume, log the lines that it yields, and return whether it succeeded.
+
+    This is the callback of a FunctionCommand: pyinfra passes ``state`` and ``host`` to arguments of
+    those names, and treats False as a failure.
+    """
 
     def warn(line: str) -> None:
         host.log(f"{volume.name}: {line}", logger.warning)
@@ -56,5 +61,5 @@ def _carry_out(state: Any, host: Any, volume: VolumeKeys, keys: VolumesHost, act
 
 
 def key_command(volume: VolumeKeys, keys: VolumesHost, act: Act) -> FunctionCommand:
-    """Returns a command that runs *act* on the volume and logs the lines that it yields."""
+    """Return a pyinfra command that runs *act* on the volume and logs the lines that it yields."""
     return FunctionCommand(_carry_out, (volume, keys, act), {})

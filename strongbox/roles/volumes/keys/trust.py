@@ -1,6 +1,7 @@
-"""Decides whether a volume's header and key backups may be obeyed. Asks no custody and no host.
+"""Decides whether a volume's LUKS header and key backups are authentic. Contacts no host or key
+service.
 
-With a pin on the host (see `roles.volumes.pin`), both must match it. A volume without one is
+If the host has a pin (see `roles.volumes.pin`), both must match it. A volume without one is
 adopted: an earlier release set it up, or its disk was moved to this host. Adoption pins only keys
 that already open a keyslot, so it never gives anyone a key.
 """
@@ -34,18 +35,20 @@ _HIGHEST_EPOCH = 1_000_000
 
 
 class NotAuthenticError(OperatorError):
-    """The header or a key backup is not authentic; one line with what was found and the fix."""
+    """A LUKS header or key backup failed authentication. The message is one line with the finding
+    and the fix.
+    """
 
 
 @dataclass(frozen=True)
 class Adoption:
-    """What has to be done before a volume gets its first pin.
+    """The checks and cleanup that are required before a volume gets its first pin.
 
     :param backup: the header backup to compare the header with; None if they are identical, if
         there is none, or if the operator has confirmed the header.
-    :param tokens: announce keys that no keyslot has; they are removed.
+    :param tokens: staged tokens whose keys have no keyslot; they are removed.
     :param records: key backups that do not belong to the header; they are set aside.
-    :param prove: whether each key must be shown to open its keyslot first.
+    :param prove: whether each key must first be tested against its keyslot.
     """
 
     backup: Head | None
@@ -56,8 +59,10 @@ class Adoption:
 
 @dataclass(frozen=True)
 class Trust:
-    """
-    :param pin: what the host's pin should be now.
+    """The result of authenticating a volume's LUKS header and key backups.
+
+    :param pin: the pin that the host should now have.
+    :param adoption: the preparatory work, if the volume needs its first pin.
     :param changed: pinned recovery keys whose file differs, as after a rewrap. Each is checked
         before it is used.
     """
@@ -68,21 +73,25 @@ class Trust:
 
 
 def stored_pin(volume: VolumeKeys, found: Header) -> Pin | None:
+    """Return the pin that the host stores for the volume, or None if it has none."""
     text = found.pins.get(volume.uuid)
     return None if text is None else Pin.from_json(text)
 
 
 def recovery_keys(volume: VolumeKeys, records: Records) -> list[Head]:
-    """Returns the volume's escrowed recovery keys, newest first."""
+    """Return the volume's escrowed recovery keys, newest first."""
     return _of_volume(volume, records.recoveries(volume.context(BACKUP)))
 
 
 def header_backups(volume: VolumeKeys, records: Records) -> list[Head]:
-    """Returns the volume's header backups, newest first."""
+    """Return the volume's header backups, newest first."""
     return _of_volume(volume, records.headers(volume.context(BACKUP)))
 
 
 def _of_volume(volume: VolumeKeys, heads: list[Head]) -> list[Head]:
+    """Return the key backups unchanged. Raise `RecordError` if one has another volume's
+    LUKS UUID.
+    """
     for head in heads:
         if head.uuid != volume.uuid:
             raise _planted(head, f"it has another LUKS UUID than {volume.name}")
@@ -96,7 +105,10 @@ def _planted(head: Head, why: str) -> RecordError:
 
 
 def _check_epochs(heads: list[Head], pin: Pin) -> None:
-    """The next epoch follows the highest one found, so a planted one must not use them up."""
+    """Raise `RecordError` for a key backup with an implausibly high epoch.
+
+    The next epoch follows the highest one found, so a forged backup could otherwise exhaust them.
+    """
     for head in heads:
         if head.epoch > max(_HIGHEST_EPOCH, pin.newest(head.context.purpose)):
             raise _planted(
@@ -105,7 +117,11 @@ def _check_epochs(heads: list[Head], pin: Pin) -> None:
 
 
 def assess(volume: VolumeKeys, found: Header, records: Records) -> Trust:
-    """:raises NotAuthenticError, RecordError:"""
+    """Authenticate a volume's LUKS header and key backups, and return the pin that the host should
+    have.
+
+    :raises NotAuthenticError, RecordError: if the header or a key backup is not authentic.
+    """
     try:
         return _assess_pinned(volume, found, records) or _adopt(volume, found, records)
     except NotAuthenticError:
@@ -115,9 +131,13 @@ def assess(volume: VolumeKeys, found: Header, records: Records) -> Trust:
 
 
 def needs_adoption(volume: VolumeKeys, found: Header, records: Records) -> bool:
-    """As `assess`, before a volume is opened. A damaged key backup keeps no pinned volume closed.
+    """Authenticate a volume's header before it is opened, and return whether it has to be adopted
+    (pinned) first.
 
-    :raises NotAuthenticError, RecordError:
+    Unlike `assess`, this ignores a damaged key backup of a pinned volume, which must not keep it
+    closed.
+
+    :raises NotAuthenticError, RecordError: if authentication fails.
     """
     try:
         return assess(volume, found, records).adoption is not None
@@ -129,9 +149,9 @@ def needs_adoption(volume: VolumeKeys, found: Header, records: Records) -> bool:
 
 
 def check_never_used(volume: VolumeKeys, found: Header, records: Records) -> None:
-    """Anyone can give a header the label of an unfinished volume, which a run formats again.
+    """Raise `NotAuthenticError` if a volume that is labelled as unfinished may hold data.
 
-    :raises NotAuthenticError: when the volume may hold data.
+    Anyone with access to the disk can set that label, which makes a run format the volume again.
     """
     pin = stored_pin(volume, found)
     had_recovery_key = pin.of(Purpose.RECOVERY) if pin else recovery_keys(volume, records)
@@ -153,7 +173,10 @@ def replaced_record(path: Path) -> NotAuthenticError:
 
 
 def mismatch(volume: VolumeKeys, error: HeaderMismatchError, fix: str = "") -> NotAuthenticError:
-    """:param fix: continues the command that restores the header."""
+    """Return the operator's error for a LUKS header that does not match its pin.
+
+    :param fix: appended to the suggested restore command.
+    """
     return NotAuthenticError(
         f"the LUKS header of {volume.device} is not authentic: {error}. Find out who wrote to the "
         f"disk, then restore the header: {_restore_command(volume)}{fix}. For other causes, "
@@ -170,7 +193,9 @@ def _restore_command(volume: VolumeKeys) -> str:
 
 
 def own_pin(volume: VolumeKeys, found: Header, records: Records) -> Pin:
-    """Returns the header's own pin, unless it has something that no confirmation overrides."""
+    """Return a pin computed from the header itself, after the checks that no operator confirmation
+    can override.
+    """
     try:
         pin = pin_of(found.metadata)
     except HeaderMismatchError as error:
@@ -181,7 +206,9 @@ def own_pin(volume: VolumeKeys, found: Header, records: Records) -> Pin:
 
 
 def _assess_pinned(volume: VolumeKeys, found: Header, records: Records) -> Trust | None:
-    """Returns None if the host has no pin of the volume."""
+    """Authenticate the header and key backups against the host's pin. Return None if the volume has
+    no pin.
+    """
     stored = stored_pin(volume, found)
     if stored is None:
         return None
@@ -191,7 +218,8 @@ def _assess_pinned(volume: VolumeKeys, found: Header, records: Records) -> Trust
     except HeaderMismatchError as error:
         raise mismatch(volume, error) from None
     recoveries, backups = recovery_keys(volume, records), header_backups(volume, records)
-    # Until the first one is pinned, those of the disk that this one replaces may still be there.
+    # Until the first key backup is pinned, those of the volume's previous disk may still be
+    # present.
     for head in (*recoveries, *(item for item in backups if item.sha256 != found.image)):
         if 0 < pin.newest(head.context.purpose) < head.epoch:
             raise NotAuthenticError(
@@ -214,14 +242,18 @@ def _assess_pinned(volume: VolumeKeys, found: Header, records: Records) -> Trust
 
 
 def _adopt(volume: VolumeKeys, found: Header, records: Records, confirmed: bool = False) -> Trust:
+    """Return the first pin for a volume, and the work that is needed before it is stored."""
     pin, keys = own_pin(volume, found, records), found.keys
     backups, recoveries = header_backups(volume, records), recovery_keys(volume, records)
     backup = backups[0] if backups else None
     is_backed_up = backup is not None and backup.sha256 == found.image
     tokens = [token for token in keys.tokens if token.staged and token.slot not in keys.keyslots]
-    kept = {(token.purpose, token.epoch) for token in keys.tokens if token not in tokens}
-    pin = pin.without(item for item in pin.entries if (item.purpose, item.epoch) not in kept)
-    if confirmed:  # what the run would delete is kept, in case the confirmation was a mistake
+    retained_keys = {(token.purpose, token.epoch) for token in keys.tokens if token not in tokens}
+    pin = pin.without(
+        item for item in pin.entries if (item.purpose, item.epoch) not in retained_keys
+    )
+    # set key backups aside instead of deleting them, in case the confirmation was a mistake
+    if confirmed:
         unused = [head for head in recoveries if not pin.entry(Purpose.RECOVERY, head.epoch)]
         unused += [] if is_backed_up else backups
     else:
@@ -232,15 +264,17 @@ def _adopt(volume: VolumeKeys, found: Header, records: Records, confirmed: bool 
         if pin.entry(Purpose.RECOVERY, head.epoch):
             pin = pin.adding(Pinned(str(Purpose.RECOVERY), head.epoch, records.digest(head)))
     if backup:
-        known = (records.digest(backup), backup.sha256) if is_backed_up else ()
-        pin = pin.adding(Pinned(BACKUP, backup.epoch, *known))
+        digests = (records.digest(backup), backup.sha256) if is_backed_up else ()
+        pin = pin.adding(Pinned(BACKUP, backup.epoch, *digests))
     compared = None if is_backed_up or confirmed else backup
     prove = not is_backed_up or any(token.staged for token in keys.tokens)
     return Trust(pin, Adoption(compared, tuple(tokens), tuple(unused), prove))
 
 
 def was_set_up_here(volume: VolumeKeys, found: Header) -> bool:
-    """Only the root disk can show that; otherwise the disk was moved, or planted."""
+    """Return whether the volume list on the host's root disk has this volume. If not, the disk was
+    moved or planted.
+    """
     return any(
         line.split()[::2] == ["luks", names.mapping(volume.volume)] for line in found.declared
     )

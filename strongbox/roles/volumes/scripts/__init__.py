@@ -1,4 +1,6 @@
-"""Programs and a shell script that hosts run. What is secret is given on stdin only."""
+"""Builds and runs the commands for the volumes role's host programs. Secrets travel only
+on stdin.
+"""
 
 from __future__ import annotations
 
@@ -17,20 +19,21 @@ _HOST = Path(__file__).parents[1] / "host"
 
 
 def text(name: str) -> str:
-    """The program that has a step of that name."""
+    """Return the source of the host program that implements the named step."""
     return programs.program(_HOST / ("keys.py" if name.startswith("keys-") else "volumes.py"))
 
 
 def guard() -> bytes:
-    """The start guard, which is a file on the host and runs without Python."""
+    """Return the start guard: a shell script that is installed on the host and needs no Python."""
     return Path(__file__).with_name("guard.sh").read_bytes()
 
 
 @dataclass(frozen=True)
 class Script:
-    """
-    :param name: of a step in ``roles/volumes/host``.
-    :param stdin: lines; keys among them, so they are never shown.
+    """One call of a host program's step, with its arguments and standard input.
+
+    :param name: the name of a step in ``roles/volumes/host``.
+    :param stdin: the input lines. They can contain keys, so they are never shown.
     """
 
     name: str
@@ -39,7 +42,7 @@ class Script:
 
     @property
     def command(self) -> str:
-        """For a POSIX shell."""
+        """The POSIX shell command that runs the step."""
         return shlex.join(["python3", "-I", "-c", text(self.name), self.name, *self.arguments])
 
     @property
@@ -53,29 +56,34 @@ def key_line(key: bytes) -> str:
 
 @dataclass(frozen=True)
 class Result:
-    """How a script ended: its exit status, and its output in lines without their ends."""
+    """A script's exit status, and its stdout and stderr as lines without newlines."""
 
     status: int
     output: Sequence[str]
     errors: Sequence[str]
 
 
-#: Runs scripts as root on the host that has the volume, and shows nothing of them.
+#: Runs scripts as root on the volume's host, without printing their input or output.
 Runner = Callable[[Script], Result]
 
 
 class ScriptError(OperatorError):
+    """A host script exited with a non-zero status, which is in ``status``."""
+
     def __init__(self, message: str, status: int) -> None:
         super().__init__(message)
         self.status = status
 
 
 def run(runner: Runner, script: Script) -> Sequence[str]:
+    """Run a script and return its output lines. Raise `ScriptError` if its exit status is
+    not zero.
+    """
     result = runner(script)
     if result.status != 0:
-        said = "; ".join(line.strip() for line in result.errors if line.strip())
+        error_text = "; ".join(line.strip() for line in result.errors if line.strip())
         raise ScriptError(
-            said
+            error_text
             or f"{script.name} exited with status {result.status} on the host without an error "
             "message: check dmesg and the journal there, then run again",
             result.status,
