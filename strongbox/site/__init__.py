@@ -1,6 +1,6 @@
-"""The declared cluster in the roles' own words.
+"""Builds each role's input from the declared cluster.
 
-This is the only place where one role's facts become another's arguments.
+This is the only package in which one role's facts become another role's arguments.
 """
 
 from strongbox.site.connectors import plugin_problems as plugin_problems

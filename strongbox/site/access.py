@@ -1,4 +1,4 @@
-"""Topics, rights and quotas of the declared cluster, in the words of their role."""
+"""Builds the access role's input, such as topics, ACLs and quotas, from the declared cluster."""
 
 from __future__ import annotations
 
@@ -18,30 +18,34 @@ from strongbox.site.hosts import site
 
 
 def questions(cluster: Cluster) -> dict[str, str]:
-    """What each broker's program needs to know to ask all of them, by name."""
+    """Return, by broker name, the input that a program on that broker needs to query all
+    brokers.
+    """
     brokers = site(cluster, next(iter(cluster.brokers))).brokers
     return {name: question(node) for name, node in brokers.items()}
 
 
 def noting(cluster: Cluster) -> dict[str, str]:
-    """The file in which each broker and controller notes who uses it."""
-    here = site(cluster, next(iter(cluster.brokers)))
+    """Return the path of the file in which each broker and controller records its
+    clients, by name.
+    """
+    host_site = site(cluster, next(iter(cluster.brokers)))
     return {
         name: node.layout.uses
-        for of in (here.brokers, here.controllers)
-        for name, node in of.items()
+        for nodes in (host_site.brokers, host_site.controllers)
+        for name, node in nodes.items()
     }
 
 
 def super_users(cluster: Cluster) -> frozenset[str]:
-    """Principals that may do everything, but for those of a cluster that the brokers join."""
+    """Return the super user principals, except those of a cluster that is being taken over."""
     assert cluster.kafka is not None
     return frozenset([CONTROLLER_PRINCIPAL, *cluster.kafka.super_user_names])
 
 
 def super_user_probes(cluster: Cluster) -> dict[str, Question[SuperUsers]]:
-    """The probe for the super users that each broker and controller runs with, by name."""
-    here = site(cluster, next(iter(cluster.brokers)))
+    """Return the probe for the super users that each broker and controller runs with, by name."""
+    host_site = site(cluster, next(iter(cluster.brokers)))
     return {
         name: readings.question(
             probe.super_users,
@@ -50,18 +54,18 @@ def super_user_probes(cluster: Cluster) -> dict[str, Question[SuperUsers]]:
             node.properties,
             blank=SuperUsers(),
         )
-        for of in (here.brokers, here.controllers)
-        for name, node in of.items()
+        for nodes in (host_site.brokers, host_site.controllers)
+        for name, node in nodes.items()
     }
 
 
 def of_workers(cluster: Cluster) -> Wanted:
-    """What Connect's workers need before the first of them starts."""
+    """Return the ACLs that Kafka Connect workers need before the first one starts."""
     return Wanted(acls=frozenset(Application(may=(*rights(cluster.name),)).rights(PRINCIPAL)))
 
 
 def wanted(cluster: Cluster) -> Wanted:
-    """The declared topics, ACLs and quotas, and the DENY ACLs of the revocation list."""
+    """Return the declared topics, ACLs and quotas, and the DENY ACLs of the revocation list."""
     return _part(cluster).in_force
 
 

@@ -1,4 +1,4 @@
-"""Where each host of the declared cluster keeps its audit records."""
+"""Finds the audit log directories of the declared hosts."""
 
 from __future__ import annotations
 
@@ -8,14 +8,17 @@ from strongbox.site.hosts import site
 
 
 def folders(cluster: Cluster) -> dict[str, list[str]]:
-    """By name: of its service, where that writes some, and of the host itself."""
+    """Return each host's audit log directories: its service's, if any, and the host's own."""
     return {
-        name: [*filter(None, [here.records]), here.own]
+        name: [*filter(None, [audit_host.records]), audit_host.own]
         for name in cluster.nodes
-        if (here := site(cluster, name).part(Audit).host)
+        if (audit_host := site(cluster, name).part(Audit).host)
     }
 
 
 def idle(cluster: Cluster) -> set[str]:
-    """Controllers that wait for a migration. They have a log only if one was rolled back."""
+    """Return the controllers that wait for a migration to KRaft.
+
+    They have an audit log only if a migration was rolled back.
+    """
     return {*site(cluster, next(iter(cluster.nodes))).idle}

@@ -1,4 +1,4 @@
-"""Workers of Kafka Connect, as their role and everybody else is told of them."""
+"""Builds a Kafka Connect worker's role input and keystores from the declared cluster."""
 
 from __future__ import annotations
 
@@ -22,18 +22,19 @@ unit, life = USER, CONNECT
 
 
 def host(cluster: Cluster, node: Node) -> ConnectHost:
+    """Return the connect role's input for one worker."""
     assert cluster.kafka is not None
     plugins = [item.base for item in connectors.plugins(cluster).values()]
     if converter := connectors.converter(cluster, node):
         plugins.append(converter.base)
-    own = replace(connectors.worker(cluster, node), plugins=plugins)
+    worker = replace(connectors.worker(cluster, node), plugins=plugins)
     return ConnectHost(
         **parts.java_host(cluster, node, Layout(node.common.base_dir)),
-        worker=own,
+        worker=worker,
         brokers=connectors.brokers(cluster),
         copies=cluster.kafka.default_replication_factor,
-        rest=paths(own.store(REST), StoreType.PKCS12),
-        kafka=parts.store(node, own.store(KAFKA)),
+        rest=paths(worker.store(REST), StoreType.PKCS12),
+        kafka=parts.store(node, worker.store(KAFKA)),
         others=[
             connectors.worker(cluster, item).server
             for name, item in cluster.workers.items()
@@ -44,7 +45,9 @@ def host(cluster: Cluster, node: Node) -> ConnectHost:
 
 
 def operators(cluster: Cluster, node: Node) -> Operators:
-    """Return who may call the worker's REST API."""
+    """Return the principals with full or read-only access to a worker's REST API, and
+    revoked ones.
+    """
     assert cluster.kafka is not None
     assert node.connect is not None
     revoked: frozenset[str] = frozenset()
@@ -56,12 +59,13 @@ def operators(cluster: Cluster, node: Node) -> Operators:
 
 
 def stores(cluster: Cluster, node: Node) -> Mapping[str, Store]:
-    own, common = connectors.worker(cluster, node), node.common
-    port = Listener(own.port, "https", "cluster", "CONNECT")
+    """Return a worker's keystores, for its REST API and for Kafka, by base path."""
+    worker, common = connectors.worker(cluster, node), node.common
+    port = Listener(worker.port, "https", "cluster", "CONNECT")
     rest = leaf.worker(cluster.name, common.hostname, common.addresses)
     return {
-        own.store(REST): Store(rest, (port,), shown_as="cluster", pkcs12=True),
-        own.store(KAFKA): Store(
+        worker.store(REST): Store(rest, (port,), shown_as="cluster", pkcs12=True),
+        worker.store(KAFKA): Store(
             leaf.client(cluster.name, PRINCIPAL), shown_as="clients", kafka_client=True
         ),
     }

@@ -1,4 +1,4 @@
-"""Connectors of the declared cluster, in the words of their role."""
+"""Builds the connectors role's input from the declared cluster: plugins, configs and secrets."""
 
 from __future__ import annotations
 
@@ -35,6 +35,7 @@ from strongbox.site.messages import ApplicationMessages, record_signing_key
 
 
 def worker(cluster: Cluster, node: Node) -> Worker:
+    """Return the name, address and directories of one Kafka Connect worker."""
     assert node.connect is not None
     common = node.common
     return Worker(node.name, common.hostname, node.connect.port, cluster.name, common.base_dir)
@@ -45,26 +46,28 @@ def workers(cluster: Cluster) -> dict[str, Worker]:
 
 
 def plugins(cluster: Cluster) -> dict[str, PluginArchive]:
-    """By the names that they have here.
+    """Return the archive of each declared Connect plugin, by its name in connect_plugins.
 
-    :raises SettingsError: when one or its digest cannot be found.
+    :raises SettingsError: if an archive or its digest cannot be found.
     """
-    found = {}
-    for name, item in cluster.connectors.plugins.items():
+    archives = {}
+    for name, plugin in cluster.connectors.plugins.items():
         try:
-            resolved = resolve(item.archive, item.archive_sha512, holds=".")
+            resolved = resolve(plugin.archive, plugin.archive_sha512, holds=".")
         except ArchiveError as error:
             raise SettingsError(f"connect_plugins: {name}: {error}") from None
-        found[name] = PluginArchive(
+        archives[name] = PluginArchive(
             resolved.source, resolved.sha512, holds=".", plugin=name,
-            allow_missing_classes=item.allow_missing_classes,
+            allow_missing_classes=plugin.allow_missing_classes,
         )  # fmt: skip
-    return found
+    return archives
 
 
 def converter(cluster: Cluster, node: Node) -> Converter | None:
-    """Return the converter that a worker has to compile: none if no connector is encrypted, or a
-    declared plugin has one."""
+    """Return the message encryption converter that a worker must compile.
+
+    The result is None if no connector is encrypted, or a declared plugin has the converter.
+    """
     if not any(item.encrypted for item in cluster.run_by_workers.values()):
         return None
     if any(item.has_converter for item in plugins(cluster).values()):
@@ -73,7 +76,11 @@ def converter(cluster: Cluster, node: Node) -> Converter | None:
 
 
 def plugin_problems(cluster: Cluster) -> list[str]:
-    """Archives and digests that cannot be found on this machine, and a plugin that is missing."""
+    """Return an error line if a plugin's archive or digest cannot be found.
+
+    It is also an error if a connector uses an AWS KMS key and no plugin can have a converter for
+    it.
+    """
     try:
         declared = plugins(cluster).values()
     except SettingsError as error:
@@ -95,7 +102,7 @@ def plugin_problems(cluster: Cluster) -> list[str]:
 
 
 def brokers(cluster: Cluster) -> list[str]:
-    """``host:port`` of each at the listener by which workers and their connectors come in."""
+    """Return each broker's ``host:port`` on the listener that workers and connectors use."""
     return [
         node.kafka.entrances[0].reached(node.common.hostname)
         for node in cluster.brokers.values()
@@ -104,73 +111,82 @@ def brokers(cluster: Cluster) -> list[str]:
 
 
 def host(cluster: Cluster, node: Node) -> ConnectorsHost | None:
-    """What the role is told of a host; None of one that is no worker."""
+    """Return the connectors role's input for a host; None if it is not a Connect worker."""
     if node.unit != USER:
         return None
-    asked = questions(cluster)
+    rest_inputs = questions(cluster)
     return ConnectorsHost(
         worker=worker(cluster, node),
         names=[*cluster.run_by_workers],
         plugins=lambda: [*plugins(cluster).values()],
-        question=asked[node.name] if node.name == next(iter(asked)) else None,
+        question=rest_inputs[node.name] if node.name == next(iter(rest_inputs)) else None,
         configs=lambda: configs(cluster, {}),
         converter=lambda: converter(cluster, node),
     )
 
 
 def questions(cluster: Cluster) -> dict[str, Question]:
-    """What each worker's program needs to know, by name."""
-    found = workers(cluster)
-    all_of_them = [item.server for item in found.values()]
+    """Return, by worker name, the input of the program that calls Connect's REST API there."""
+    all_workers = workers(cluster)
+    servers = [item.server for item in all_workers.values()]
     return {
-        name: Question(item.server, all_of_them, item.store("rest"), item.secrets)
-        for name, item in found.items()
+        name: Question(item.server, servers, item.store("rest"), item.secrets)
+        for name, item in all_workers.items()
     }
 
 
 def place(cluster: Cluster) -> Workers:
-    """What connectors have to know of their workers."""
+    """Return what connector configurations need from their workers: group, paths and brokers."""
     name, first = next(iter(workers(cluster).items()))
     node = cluster.nodes[name]
 
     def stores(connector: str) -> tuple[str, str]:
-        found = parts.store(node, first.store(f"connector-{connector}"))
-        return found.keystore, found.truststore
+        store_paths = parts.store(node, first.store(f"connector-{connector}"))
+        return store_paths.keystore, store_paths.truststore
 
     names = {
         name.lower()
         for item in cluster.brokers.values()
         for name in (item.common.hostname, *item.common.addresses, *item.tls.extra_names)
     }
-    kind = cluster.shared.tls.store_type.upper()
-    return Workers(first.group, first.secrets, stores, kind, brokers(cluster), names)
+    store_type = cluster.shared.tls.store_type.upper()
+    return Workers(first.group, first.secrets, stores, store_type, brokers(cluster), names)
 
 
 def read(cluster: Cluster, stores: Callable[[str], HostCertificates]) -> Declared:
-    """With secrets from this machine, and numbers that are free on each worker.
+    """Return the declared connectors, with their secrets read on the operator's machine.
 
-    :param stores: of a host; a worker's truststores are the anchor for writers' keys.
-    :raises SettingsError, SecretError, CertificateError:
+    The workers are queried to number each connector's secrets: unchanged secrets keep their number,
+    and changed ones get a number that no worker uses.
+
+    :param stores: returns a host's certificates. A worker's truststores are the trust anchor for
+        writers' signing keys.
+    :raises SettingsError, SecretError, CertificateError: if a setting, a secret or the CA cannot be
+        used.
     """
-    settings, at = cluster.connectors, place(cluster)
+    settings, environment = cluster.connectors, place(cluster)
     connectors = cluster.run_by_workers
     secrets = {
         name: {key: secret.reveal() for key, secret in item.read_secrets(name).items()}
         for name, item in connectors.items()
     }
     files = {name: dict(item) for name, item in secrets.items() if item}
-    keys, new = _signing_keys(cluster, at.secrets)
+    keys, new_keys = _signing_keys(cluster, environment.secrets)
     for name, key in keys.items():
         files.setdefault(name, {})[SIGNING_KEY] = key.decode()
-    record = cluster.authority_folder / identities.FOLDER
+    record_dir = cluster.authority_folder / identities.FOLDER
     first = next(iter(workers(cluster)))
     proven = cache(lambda: proven_manifest(stores(first), AuthorityName.CLIENTS))
-    unrecorded = [name for name in keys if not signing_keys.is_recorded(record, name, keys[name])]
+    unrecorded = [
+        name for name in keys if not signing_keys.is_recorded(record_dir, name, keys[name])
+    ]
     if unrecorded:
         open_signing_keys(stores(first), proven())
-    there = [kept(name, at.secrets, USER, files) for name in workers(cluster)]
-    numbers = {name: number(item[name] for item in there) for name in files}
-    missing = {name for name in files for item in there if numbers[name] not in item[name]["same"]}
+    stored_secrets = [kept(name, environment.secrets, USER, files) for name in workers(cluster)]
+    numbers = {name: number(item[name] for item in stored_secrets) for name in files}
+    missing = {
+        name for name in files for item in stored_secrets if numbers[name] not in item[name]["same"]
+    }
     in_files = {
         name: [key for key, source in item.secrets.items() if source.as_file]
         for name, item in connectors.items()
@@ -187,12 +203,14 @@ def read(cluster: Cluster, stores: Callable[[str], HostCertificates]) -> Declare
         unjudged=sorted(name for name in missing if in_files[name]),
         places=places(settings.places, connectors, settings.as_written("connectors_offsets")),
         unrecorded={
-            name: partial(_record, cluster, name, keys[name], name in new) for name in unrecorded
+            name: partial(_record, cluster, name, keys[name], name in new_keys)
+            for name in unrecorded
         },
     )
 
 
 def _record(cluster: Cluster, writer: str, private: bytes, is_new: bool) -> None:
+    """Add a connector's public signing key to the keys that readers accept."""
     settings = cluster.shared.tls
     issuer = replace(Issuer.of(settings, cluster.name), keyring=keyring(settings))
     record_signing_key(issuer, writer, private, is_new)
@@ -201,12 +219,12 @@ def _record(cluster: Cluster, writer: str, private: bytes, is_new: bool) -> None
 def places(
     folder: str, connectors: Collection[str], key: str = "connectors_offsets"
 ) -> dict[str, Any]:
-    """Where connectors were, from a file ``NAME.json`` for each, as Connect answered elsewhere.
+    """Load each connector's initial offsets from ``NAME.json``, as exported from other workers.
 
     :param key: the setting that names the folder, for errors.
-    :raises SettingsError: when one cannot be used.
+    :raises SettingsError: if a file cannot be used, or the folder has none.
     """
-    found = {}
+    offsets = {}
     for path in sorted(Path(folder).glob("[!.]*")) if folder else ():
         if path.suffix != ".json":
             raise SettingsError(
@@ -219,22 +237,22 @@ def places(
                 "declared connector, or move it out of the directory"
             )
         try:
-            found[path.stem] = json.loads(decode(path.read_bytes()))
-            known = [item["partition"] and item["offset"] for item in found[path.stem]["offsets"]]
+            offsets[path.stem] = json.loads(decode(path.read_bytes()))
+            valid = [item["partition"] and item["offset"] for item in offsets[path.stem]["offsets"]]
         except (OSError, ValueError, TypeError, KeyError):
-            known = []
-        if not (known and all(known)):
+            valid = []
+        if not (valid and all(valid)):
             raise SettingsError(
                 f"{key}: {path} contains no valid offsets: stop the connector on the old workers, "
                 f"and save their response to GET /connectors/{path.stem}/offsets in this file"
             )
-    if folder and not found:
+    if folder and not offsets:
         raise SettingsError(
             f"{key}: {folder} contains no file named CONNECTOR.json: check the path, and save each "
             "connector's response to GET /connectors/CONNECTOR/offsets there, with the connector's "
             "name for CONNECTOR"
         )
-    return found
+    return offsets
 
 
 def configs(
@@ -243,36 +261,44 @@ def configs(
     signing: Mapping[str, bytes] | None = None,
     proven: Callable[[], Manifest] | None = None,
 ) -> dict[str, dict[str, str]]:
-    """
-    :param numbers: of connectors' secrets; see `plan.without_numbers` for who does not know.
-    :param signing: keys with which connectors sign, on record or not.
+    """Return the Kafka Connect configuration of each declared connector, by name.
+
+    :param numbers: the number of each connector's secrets. A caller that does not know them
+        compares with `plan.without_numbers`.
+    :param signing: the connectors' signing keys, whether recorded yet or not.
     :param proven: see `ApplicationMessages`.
     """
-    at, found = place(cluster), {}
+    environment, by_name = place(cluster), {}
     for name, item in cluster.run_by_workers.items():
-        its = numbers.get(name, 0)
+        secret_number = numbers.get(name, 0)
         application = ApplicationMessages(cluster, name, signing, proven)
-        messages = application.settings(at.folder(name, its))
+        messages = application.settings(environment.folder(name, secret_number))
         if item.encrypted and not messages:
             raise SettingsError(
                 f"connectors: {name} is 'encrypted', but is not in the 'writers' or 'readers' of "
                 "any topic in messages_topics: see `strongbox help messages`"
             )
-        found[name] = at.config(name, item, its, messages)
+        by_name[name] = environment.config(name, item, secret_number, messages)
     for source, mirror in cluster.connectors.mirrors.items():
         for name in names_of_mirror(source):
-            found[name] |= mirrors.source(mirror) | mirrors.target(
-                cluster.name, at.brokers, at.store_properties(name)
+            by_name[name] |= mirrors.source(mirror) | mirrors.target(
+                cluster.name, environment.brokers, environment.store_properties(name)
             )
-    return found
+    return by_name
 
 
 def _signing_keys(cluster: Cluster, folder: str) -> tuple[dict[str, bytes], set[str]]:
-    """Return the key of each connector that writes encrypted messages, and whose key is new."""
+    """Return each encrypting connector's signing key, and the connectors whose key is new.
+
+    A key is read from the workers, and generated if none of them has it.
+    """
     encrypted = [name for name, item in cluster.run_by_workers.items() if item.encrypted]
     writers = [name for name in encrypted if ApplicationMessages(cluster, name).writes]
-    found: dict[str, str] = {}
+    existing: dict[str, str] = {}
     for name in workers(cluster) if writers else ():
-        found |= held(name, folder, USER, writers, SIGNING_KEY)
-    keys = {name: found[name].encode() if name in found else signing_keys.new() for name in writers}
-    return keys, keys.keys() - found.keys()
+        existing |= held(name, folder, USER, writers, SIGNING_KEY)
+    keys = {
+        name: existing[name].encode() if name in existing else signing_keys.new()
+        for name in writers
+    }
+    return keys, keys.keys() - existing.keys()

@@ -1,4 +1,4 @@
-"""Kafka's controllers, as their role and everybody else is told of them."""
+"""Builds a KRaft controller's role input and keystores from the declared cluster."""
 
 from __future__ import annotations
 
@@ -23,6 +23,7 @@ def _store(node: Node) -> str:
 
 
 def host(cluster: Cluster, node: Node) -> ControllerHost:
+    """Return the controller role's input for one host."""
     settings = _settings(node)
     quorum = parts.quorum(cluster, node, _store(node), settings.id)
     assert quorum is not None
@@ -36,7 +37,9 @@ def host(cluster: Cluster, node: Node) -> ControllerHost:
 
 
 def stores(cluster: Cluster, node: Node) -> Mapping[str, Store]:
-    # Down before a migration; whoever asks for certificates does not look how far that is.
+    """Return a controller's keystores by base path, with the ports that present them."""
+    # Controllers are down before a migration. Callers that need only certificates do not determine
+    # the migration's phase.
     settings, is_down = _settings(node), cluster.controllers_wait
     port = Listener(
         settings.port,
@@ -50,7 +53,7 @@ def stores(cluster: Cluster, node: Node) -> Mapping[str, Store]:
     own = {_store(node): Store(spec, (port,), shown_as="cluster")}
     if not cluster.zookeepers:
         return own
-    # While the cluster leaves ZooKeeper, controllers write there what is the brokers'.
+    # During a migration to KRaft, controllers write to the brokers' znodes.
     client = Store(leaf.broker_zookeeper_client(cluster.name))
     return own | {parts.as_zookeeper_client(node): client}
 
@@ -61,7 +64,9 @@ def _settings(node: Node) -> ControllerSettings:
 
 
 def _of_brokers(cluster: Cluster) -> dict[str, Any]:
-    """What brokers are declared with, and controllers decide by."""
+    """Return the brokers' settings that controllers enforce, such as super users and topic
+    defaults.
+    """
     settings = cluster.kafka
     if settings is None:
         return {"super_users": [], "of_cluster": {}}

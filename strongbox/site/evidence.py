@@ -1,4 +1,4 @@
-"""The declared cluster in the words of a verification: what each host is meant to be."""
+"""Builds a verification's input from the declared cluster: the expected state of each host."""
 
 from __future__ import annotations
 
@@ -45,21 +45,26 @@ ACCEPTED = Check(
 
 
 def claims() -> list[Check]:
-    """Every claim that a verification checks, by id."""
-    of_roles = (check for part in PARTS for check in part.checks)
-    found = (*judge.ALL, *of_roles, ACCEPTED, *proof.CHECKS)
-    return sorted(found, key=lambda check: check.id)
+    """Return every check that a verification or crash test can run, sorted by ID."""
+    role_checks = (check for part in PARTS for check in part.checks)
+    checks = (*judge.ALL, *role_checks, ACCEPTED, *proof.CHECKS)
+    return sorted(checks, key=lambda check: check.id)
 
 
 def evidence(cluster: Cluster, uninspected: Collection[str] = ()) -> dict[str, Expected]:
-    """By the inventory's names, without controllers that are not needed yet.
+    """Return each host's expected state by inventory name, omitting controllers that are still
+    idle.
 
     :param uninspected: hosts that are down or left out.
-    :raises SettingsError: when an archive or its digest cannot be found.
+    :raises SettingsError: if an archive or its digest cannot be found.
     """
     issuers = _issuers(cluster.shared)
     idle = site(cluster, next(iter(cluster.nodes))).idle
-    inspected = [it for it in (*cluster.brokers, *cluster.nodes) if it not in {*uninspected, *idle}]
+    inspected = [
+        candidate
+        for candidate in (*cluster.brokers, *cluster.nodes)
+        if candidate not in {*uninspected, *idle}
+    ]
     for name in cluster.nodes:
         site(cluster, name).lists_cluster_assets = name in inspected[:1]
     return {
@@ -70,24 +75,26 @@ def evidence(cluster: Cluster, uninspected: Collection[str] = ()) -> dict[str, E
 
 
 def crash_problems(cluster: Cluster) -> list[str]:
-    """Why brokers may not crash in this run, one line each."""
-    found = []
+    """Return the reasons why brokers must not be crashed in this run, one line each."""
+    problems = []
     settings = [node.evidence for node in cluster.nodes.values()]
     if not all(item.allow_crashes for item in settings):
-        found.append(
+        problems.append(
             "crash tests are not allowed on this cluster: in a lab or in staging, never in "
             "production, set evidence_allow_crashes = True for all hosts"
         )
     if {item.prove for item in settings} != {cluster.name}:
-        found.append(
+        problems.append(
             f"crashing the brokers of {cluster.name} was not confirmed: run strongbox prove "
             f"INVENTORY --confirm {cluster.name}"
         )
-    return found
+    return problems
 
 
 def crashing(cluster: Cluster) -> dict[str, Crashing]:
-    """The brokers as `roles.evidence.proof` needs them."""
+    """Return each broker's health check and readiness command for `roles.evidence.proof`,
+    by name.
+    """
     brokers = site(cluster, next(iter(cluster.brokers))).brokers
     forbidden = crash_problems(cluster)
     return {
@@ -107,32 +114,37 @@ def _leads(name: str, brokers: Brokers) -> bool:
 
 
 def _issuers(node: Node) -> dict[str, Sequence[x509.Certificate]]:
-    """Those that cannot be read are missing, and the checks that need them say so."""
+    """Return each CA's trusted certificates; empty if unreadable, which their checks then
+    report.
+    """
     now = datetime.datetime.now(datetime.UTC)
     try:
-        found = authority.load(node.tls.authority_dir, node.common.cluster)
+        cas = authority.load(node.tls.authority_dir, node.common.cluster)
     except AuthorityError:
         return {}
-    return {str(name): found.trusted(name, now) for name in found.generations}
+    return {str(name): cas.trusted(name, now) for name in cas.generations}
 
 
 def _declared(
     cluster: Cluster, node: Node, issuers: dict[str, Sequence[x509.Certificate]]
 ) -> Expected:
-    here = site(cluster, node.name)
-    service, running = here.service, here.running
+    host_site = site(cluster, node.name)
+    service, running = host_site.service, host_site.running
     root = running.layout.root
-    unit = next(item for item in here.managed if item.path.endswith(f"/{service.unit}.service"))
+    unit = next(
+        item for item in host_site.managed if item.path.endswith(f"/{service.unit}.service")
+    )
     assert isinstance(unit, ManagedFile)
-    # Its words are the program and the folders.
+    # The guard's command is the program followed by the folders.
     folders = running.guard.command.split()[1:] if running.guard else [root]
-    # Reports name a setting as the folder does, so those of a released folder keep their keys.
-    choices = [*map(cluster.as_written, weaker(node)), *_without_tls(node.name, here)]
-    choices += [
+    # Reports spell a setting as the cluster folder does, so the reports of a folder from an earlier
+    # release keep their keys.
+    weaker_lines = [*map(cluster.as_written, weaker(node)), *_without_tls(node.name, host_site)]
+    weaker_lines += [
         f"messages_topics: {topic}: clear_until = {day!r}: readers accept unencrypted records"
         for topic, day in plaintext_allowed(node.messages).items()
     ]
-    metrics = here.part(Metrics).host
+    metrics = host_site.part(Metrics).host
     return Expected(
         name=node.name,
         hostname=node.common.hostname,
@@ -140,62 +152,73 @@ def _declared(
         user=service.unit,
         java=node.common.java,
         software=running.software,
-        managed=here.managed,
+        managed=host_site.managed,
         roots=[root, *(path for path in running.written if not path.startswith(f"{root}/"))],
         folders=folders,
         command=command(unit.content.decode(), node.common.java),
         started_with=service.life.started_with(running),
-        listeners=here.listeners,
+        listeners=host_site.listeners,
         identities={
             store.shown_as: KeyStore(paths.keystore, paths.password)
-            for base, store in here.certificates.stores.items()
-            if store.shown_as and (paths := here.certificates.paths(base))
+            for base, store in host_site.certificates.stores.items()
+            if store.shown_as and (paths := host_site.certificates.paths(base))
         },
         stores=running.store_files if service.life.renews else (),
         issuers=issuers,
         renew_fraction=spread(node.tls.renew_fraction, node.common.hostname),
         guard=scripts.guard().decode() if running.guard else "",
-        # A host may ask for its address, and is reached by SSH.
+        # SSH, and the DHCP and DHCPv6 clients.
         ports=frozenset(
             {
                 "tcp/22",
                 "udp/68",
                 "udp/546",
                 *node.evidence.open_ports,
-                *(f"tcp/{port}" for port in _joined(here).values()),
+                *(f"tcp/{port}" for port in _joined(host_site).values()),
             }
         ),
-        questions=[*here.claims, _accepted(node, choices)],
+        questions=[*host_site.claims, _accepted(node, weaker_lines)],
         metrics=metrics.told if metrics else "",
-        broker=_broker(here),
-        weaker=choices,
+        broker=_broker(host_site),
+        weaker=weaker_lines,
         accepted={
             cluster.as_written(FORMER_KEYS.get(name, name)): item.model_dump()
             for name, item in node.evidence.accepted.items()
         },
         texts=node.evidence.requirements,
-        installed=here.software,
-        switched_off=_switched_off(cluster, node, here),
+        installed=host_site.software,
+        switched_off=_switched_off(cluster, node, host_site),
         external_roots=_external_roots(cluster, node),
         short_of=_short_of(node),
-        assets=lambda: here.assets,
-        cryptoperiods=here.cryptoperiods,
+        assets=lambda: host_site.assets,
+        cryptoperiods=host_site.cryptoperiods,
     )
 
 
 def _short_of(node: Node) -> dict[str, list[str]]:
-    """Checks compare with the declared periods, but these requirements name their own."""
-    kept = {"audit_keep_days": node.audit.keep_days, "redaction_log_days": node.redaction.log_days}
-    patched = node.patch.within_days
+    """Return, by requirement code, the settings whose periods miss that requirement's own limit.
+
+    The checks compare only with the declared periods, so they would not notice.
+    """
+    retention_days = {
+        "audit_keep_days": node.audit.keep_days,
+        "redaction_log_days": node.redaction.log_days,
+    }
+    patch_days = node.patch.within_days
     return {
         "PCI 10.5.1": [
-            f"{name} = {days} (less than a year)" for name, days in kept.items() if 0 < days < 365
+            f"{name} = {days} (less than a year)"
+            for name, days in retention_days.items()
+            if 0 < days < 365
         ],
-        "PCI 6.3.3": [f"patch_within_days = {patched} (more than a month)"] if patched > 31 else [],
+        "PCI 6.3.3": [f"patch_within_days = {patch_days} (more than a month)"]
+        if patch_days > 31
+        else [],
     }
 
 
 def _external_roots(cluster: Cluster, node: Node) -> dict[str, str]:
+    """Return the external CA's roots, in PEM, under the name of each CA that it replaces."""
     signed = [str(name) for name in leaf.AuthorityName if node.tls.signed_outside(name)]
     roots: external.Chain = ()
     if signed:
@@ -230,11 +253,11 @@ def _has_plaintext_zookeeper(here: HostSite) -> bool:
 
 
 def command(unit: str, java: str) -> list[str]:
-    """The arguments that a process of this systemd unit has, whatever starts Java there."""
+    """Return the Java command line in a systemd unit's ExecStart, without any wrapper before it."""
     lines = re.sub(r"\\\n", " ", unit).splitlines()
     (start,) = [line for line in lines if line.startswith("ExecStart=")]
-    words = [word.replace("%%", "%") for word in start.removeprefix("ExecStart=").split()]
-    return words[words.index(java) :]
+    argv = [word.replace("%%", "%") for word in start.removeprefix("ExecStart=").split()]
+    return argv[argv.index(java) :]
 
 
 def _broker(here: HostSite) -> ExpectedBroker | None:
@@ -254,7 +277,8 @@ def _broker(here: HostSite) -> ExpectedBroker | None:
         id=here.broker.settings.broker_id,
         hostname=here.broker.common.hostname,
         port=here.broker.settings.internal_port,
-        # Each session leaves two transactions in ZooKeeper, so one broker asks for all.
+        # Each session costs ZooKeeper two transactions, so only the first broker reads the znode
+        # ACLs.
         zookeeper=(server.common.hostname, server.settings.client_port)
         if server and is_first
         else None,
@@ -266,31 +290,34 @@ def _broker(here: HostSite) -> ExpectedBroker | None:
 
 
 def properties(text: str) -> dict[str, str]:
-    """Of a file that a template of ours wrote: no line is continued or escaped."""
+    """Parse a properties file rendered by our templates, which has no continuations or escapes."""
     lines = [line for line in text.splitlines() if line and not line.startswith("#")]
     return {key.strip(): value.strip() for key, _, value in (line.partition("=") for line in lines)}
 
 
 def _accepted(node: Node, choices: Sequence[str]) -> RoleClaim:
-    """Whether weaker choices that were to end still are in force. Every report has it, so that a
-    finding is seen to be mended when nothing is accepted any more."""
+    """Return the check that no weaker setting is in use after its acceptance has expired.
+
+    Every report has this check, so that the history shows a finding as fixed even when no accepted
+    setting is left.
+    """
     accepted = node.evidence.accepted
     chosen = {FORMER_KEYS.get(name, name) for name in map(setting_of, choices)}
     in_force = sorted(name for name in accepted if FORMER_KEYS.get(name, name) in chosen)
     today = datetime.datetime.now(datetime.UTC).date()
-    wrong = [
+    findings = [
         f"{name} is still in use, but was accepted only until {accepted[name].until}: "
         f"{accepted[name].reason}"
         for name in in_force
         if accepted[name].has_ended(today)
     ]
     return RoleClaim(
-        ACCEPTED, lambda: wrong, f"accepted and in use: {', '.join(in_force) or 'none'}"
+        ACCEPTED, lambda: findings, f"accepted and in use: {', '.join(in_force) or 'none'}"
     )
 
 
 def weaker(node: Node) -> list[str]:
-    """Settings that are weaker than their default."""
+    """Return a line for each of a host's settings that is weaker than its default."""
     return [
         line
         for settings in vars(node).values()
@@ -300,7 +327,7 @@ def weaker(node: Node) -> list[str]:
 
 
 def _joined(here: HostSite) -> Mapping[str, int]:
-    """Ports without TLS, which are those of a cluster that the brokers join."""
+    """Return the plaintext ports that a host opens during a takeover, by listener name."""
     if here.broker:
         return here.broker.settings.plain
     quorum = here.controller and here.controller.quorum
@@ -308,14 +335,18 @@ def _joined(here: HostSite) -> Mapping[str, int]:
 
 
 def _joined_since(name: str, folder: str) -> str | None:
-    """A host that cannot tell is a line in the report, not the end of the run."""
-    of = inventory.get_host(name)
+    """Return the day on which a host joined the old cluster; None if it cannot be read.
+
+    A host that does not answer must not end the verification.
+    """
+    target = inventory.get_host(name)
     with suppress(Untold):
-        return joined_question(folder).of(of, _ignore_errors=True) if of.connected else None
+        return joined_question(folder).of(target, _ignore_errors=True) if target.connected else None
     return None
 
 
 def _without_tls(name: str, here: HostSite) -> Iterator[str]:
+    """Yield a line for each protection that a host gives up during a takeover, such as TLS."""
     if ports := _joined(here):
         folder = here.broker.log_dirs[0] if here.broker else here.running.layout.data
         yield (
@@ -335,12 +366,16 @@ def _without_tls(name: str, here: HostSite) -> Iterator[str]:
 
 
 def _weaker(settings: Settings, where: str) -> Iterator[str]:
+    """Yield a line for each weaker field that is not at its default, including nested settings.
+
+    :param where: the prefix of the setting's name.
+    """
     for name, field in settings.weaker_fields().items():
         value = getattr(settings, name)
         if value != field.get_default(call_default_factory=True):
             meaning = (field.description or "").removeprefix("Weaker: ")
-            shown = ", ".join(map(str, value)) if isinstance(value, tuple) else repr(value)
-            yield f"{where}{settings.current_name(name)} = {shown}: {meaning}"
+            value_text = ", ".join(map(str, value)) if isinstance(value, tuple) else repr(value)
+            yield f"{where}{settings.current_name(name)} = {value_text}: {meaning}"
     for name in type(settings).model_fields:
         inner = getattr(settings, name)
         if isinstance(inner, Settings):

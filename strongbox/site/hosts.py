@@ -1,4 +1,4 @@
-"""What each role is told of a host: the declared cluster, put into the roles' own words."""
+"""Combines the declared cluster and all roles' contributions into the input for each host."""
 
 from __future__ import annotations
 
@@ -74,20 +74,22 @@ P = TypeVar("P", bound=Part)
 
 
 class Service(Protocol):
-    """What a module here says of a service, once; whoever needs to know asks there.
+    """The interface of the modules that describe a service: zookeeper, controller, kafka, connect.
 
-    A further service is a role with its `Lifecycle`, such a module, a line below, and one in
+    A new service needs a role with a `Lifecycle`, such a module, an entry in `SERVICES`, and one in
     `strongbox.declared.services`.
     """
 
-    unit: str  # of systemd; the account has the same name
+    unit: str  # the name of the systemd unit and of the service's account
     life: Lifecycle[Any, Any]
 
     def host(self, cluster: Cluster, node: Node) -> Any:
-        """What the service's role is told of one host."""
+        """Return the input of the service's role for one host."""
 
     def stores(self, cluster: Cluster, node: Node) -> Mapping[str, Store]:
-        """By their paths without the endings, each with the ports that show its certificate."""
+        """Return a host's keystores by path without extension, each with the ports that
+        present it.
+        """
 
 
 SERVICES: tuple[Service, ...] = (zookeeper, controller, kafka, connect)
@@ -95,10 +97,12 @@ ZOOKEEPER, CONTROLLER, KAFKA, CONNECT = SERVICES
 
 
 def service_of(node: Node) -> Service:
+    """Return the module that describes the service that a node runs."""
     return next(item for item in SERVICES if item.unit == node.unit)
 
 
-#: What adds to a host, in the order of its files. A further role with a ``part.py`` is a line here.
+#: The roles that contribute to a host, in the order in which their files are written. Add a new
+#: role's ``part.py`` here.
 PARTS: tuple[type[Part], ...] = (
     Software, Hardening, RunningService, Metadata, RestPort, Volumes, OpensAtBoot, Metrics, Audit,
     Certificates, Messages, Access, Connectors, Patches, Logs, Command, OwnRules, NewJava,
@@ -108,8 +112,7 @@ PARTS: tuple[type[Part], ...] = (
 
 
 class HostSite:
-    """Everything `deploys/site.py` hands to the roles for one host, put together when it is asked
-    for."""
+    """All input that `deploys/site.py` passes to the roles for one host, computed on demand."""
 
     def __init__(self, of: _Site, name: str) -> None:
         self.of, self.cluster, self.name, self.node = of, of.cluster, name, of.cluster.nodes[name]
@@ -118,35 +121,47 @@ class HostSite:
         self.parts = [part(self) for part in PARTS]
 
     def part(self, kind: type[P]) -> P:
-        """What that role adds to the host, such as what it is told of it."""
+        """Return this host's instance of the given `Part` class."""
         return next(item for item in self.parts if isinstance(item, kind))
 
     def guard(self, *folders: str) -> UnitGuard | None:
-        """Keeps what needs these folders from starting beside the host's volumes."""
+        """Return the start guard for a unit that needs these folders on encrypted volumes.
+
+        The result is None if the host's volumes are unencrypted.
+        """
         return parts.guard(self.cluster, self.node, folders)
 
-    # What the services ask of any host, by its name.
+    # Queries that the services' roles make about any host, by its name.
 
     def was_closed(self, name: str) -> bool:
+        """Return whether a host had a locked or unreadable volume when the run was planned."""
         return was_closed(name, self.all_volumes)
 
     def stores_due(self, name: str) -> bool:
+        """Return whether this run must write any of the keystores of a host's service."""
         return stores_due(self.of.hosts[name].certificates)
 
     def stores_usable(self, name: str) -> bool:
+        """Return whether a host's keystores are usable as they were before this run."""
         return stores_usable(self.of.hosts[name].certificates)
 
     def differs(self, name: str, patience_s: float) -> str:
+        """Return how the certificates that a host's ports use differ from those on disk, or "".
+
+        :param patience_s: how long to wait for them to match.
+        """
         return differs_from_disk(self.of.hosts[name].certificates, patience_s=patience_s)
 
     @property
     def running(self) -> Any:
-        """What the role of its service is told."""
+        """The input of the role of this host's service, such as a `BrokerHost`."""
         return self.of.running[self.name]
 
     @property
     def root(self) -> str:
-        """Folder of its service, whose archive need not be there to know it."""
+        """The root folder of the host's service. Reading this does not need the service's
+        archive.
+        """
         return f"{self.node.common.base_dir}/{self.node.unit}"
 
     @property
@@ -177,7 +192,7 @@ class HostSite:
 
     @property
     def peers(self) -> Mapping[str, Any]:
-        """All hosts that have the same service, but for those that are left out."""
+        """All hosts that run this host's service, except those that the run leaves out as down."""
         return self.of.of(self.service)
 
     @property
@@ -190,7 +205,7 @@ class HostSite:
 
     @property
     def idle(self) -> Mapping[str, ControllerHost]:
-        """Controllers that are declared and not needed yet."""
+        """The declared controllers that wait for a migration to KRaft and do not run yet."""
         return self.of.idle
 
     @property
@@ -199,19 +214,19 @@ class HostSite:
 
     @property
     def workers(self) -> Mapping[str, ConnectHost]:
-        """Of Kafka Connect."""
+        """The Kafka Connect workers, by host name."""
         return self.of.workers
 
     @property
     def asks_brokers(self) -> str:
-        """What a program on this broker needs to know to ask all of them."""
+        """The input that a program on this broker needs to query all brokers."""
         return question(self.running)
 
     @property
     def asks_zookeeper(self) -> Ensemble | None:
-        """How that is reached by the one host that asks it about a migration."""
-        asks = self.is_first_broker and self.cluster.has_zookeeper
-        return parts.ensemble(self.cluster, self.node) if asks else None
+        """How the first broker reaches ZooKeeper to query a migration; None on all other hosts."""
+        is_querying_host = self.is_first_broker and self.cluster.has_zookeeper
+        return parts.ensemble(self.cluster, self.node) if is_querying_host else None
 
     @cached_property
     def certificates(self) -> HostCertificates:
@@ -223,21 +238,22 @@ class HostSite:
         )  # fmt: skip
 
     def _all(self, what: str) -> Iterator[Any]:
-        """What each part says of that."""
+        """Yield the items of the property named `what` from each of the host's roles."""
         return (item for part in self.parts for item in getattr(part, what))
 
     @cached_property
     def managed(self) -> Managed:
-        """Everything that the run writes to the host, but for keys and certificates.
+        """All files and directories that a run writes to the host, except keys and certificates.
 
-        :raises OperationError: when nobody knows the system that the host runs.
+        :raises OperationError: if the host's distribution is not known.
         """
         return list({item.path: item for item in self._all("files")}.values())
 
     @cached_property
     def base(self) -> HostBase:
-        """
-        :raises OperationError: as `managed` does.
+        """The packages, accounts and directories that the host needs, and the paths to inspect.
+
+        :raises OperationError: if the host's distribution is not known.
         """
         paths = [*(item.path for item in self.managed), *self._all("looked_at")]
         return HostBase(
@@ -249,7 +265,7 @@ class HostSite:
 
     @property
     def questions(self) -> list[Question[Any]]:
-        """What `deploys/site.py` asks of the host before it changes anything."""
+        """The probes that `deploys/site.py` runs on the host before it changes anything."""
         return [
             base_question(self.base.packages, self.base.accounts),
             paths_question(self.base.paths),
@@ -258,35 +274,38 @@ class HostSite:
 
     @property
     def obstacles(self) -> list[Callable[[], object]]:
-        """See `strongbox.roles.common.part.Part`."""
+        """The host's prechecks. Each raises OperationError if the run could not do its
+        work there.
+        """
         own = partial(refuse_unknown_packages, self.base.packages, self.base.accounts)
         return [own, *self._all("obstacles")]
 
     @property
     def software(self) -> list[str]:
-        """Folders of all that its roles install."""
+        """The folders of all software that the host's roles install."""
         return [*self._all("software")]
 
     @property
     def listeners(self) -> list[Listener]:
-        """Ports that are meant to be open."""
+        """The ports that are declared to be open on the host."""
         return [*(item for _, item in self.certificates.listeners), *self._all("listeners")]
 
     @property
     def claims(self) -> list[RoleClaim]:
-        """What its roles answer for in a verification."""
+        """The checks that the host's roles contribute to a verification."""
         return [*self._all("claims")]
 
     @cached_property
     def assets(self) -> Listing:
-        """Its roles' entries in the cryptographic inventory."""
+        """The entries of the host's roles in the cryptographic inventory."""
         return sum((collect(partial(getattr, part, "assets")) for part in self.parts), Listing())
 
     @cached_property
     def lists_cluster_assets(self) -> bool:
-        """Whether this is the one host whose roles also list what belongs to no host.
+        """Whether this is the one host that also lists the cluster-wide cryptographic assets.
 
-        `site.evidence` sets it on another host if a verification cannot inspect the first broker.
+        That is the first broker. `site.evidence` chooses another host if a verification cannot
+        inspect it.
         """
         return self.name == next(iter(self.cluster.brokers or self.cluster.nodes))
 
@@ -303,12 +322,16 @@ class HostSite:
 
     @property
     def file_protection(self) -> str:
-        """What protects the key files of its service, for the inventory."""
+        """A description of what protects the service's key files, for the cryptographic
+        inventory.
+        """
         volume = "" if self.node.volumes.unencrypted else " and the encrypted volume"
         return f"file permissions{volume}"
 
     def said_before(self, claim: str) -> Sequence[str]:
-        """What the latest report that could tell says of a claim on this host."""
+        """Return a check's evidence for this host from the last report in which it passed or
+        failed.
+        """
         folder = Path(self.cluster.evidence_dir) / self.cluster.name
         return kept.latest(folder, self.name, claim)
 
@@ -335,20 +358,22 @@ class HostSite:
 
 
 class _Site:
-    """What all hosts need to know of one another, put together once."""
+    """The role inputs of all hosts, built once per cluster and shared between the hosts."""
 
     def __init__(self, cluster: Cluster) -> None:
         self.cluster = cluster
 
     def each(self, make: Callable[[Cluster, Node], T]) -> dict[str, T]:
+        """Return the result of `make` for every node, by name."""
         return {name: make(self.cluster, node) for name, node in self.cluster.nodes.items()}
 
     @cached_property
     def running(self) -> dict[str, Any]:
+        """The input of each host's service role, by host name."""
         return self.each(lambda cluster, node: service_of(node).host(cluster, node))
 
     def of(self, service: Service, absent_too: bool = False) -> dict[str, Any]:
-        """The service's hosts."""
+        """Return the role inputs of a service's hosts by name, by default without absent hosts."""
         return {
             name: self.running[name]
             for name, node in self.cluster.nodes.items()
@@ -393,47 +418,53 @@ _site = lru_cache(maxsize=1)(_Site)
 
 
 def site(cluster: Cluster, name: str) -> HostSite:
-    """
-    :raises SettingsError: when an archive, its digest or a listener's authorities cannot be found.
+    """Return the `HostSite` of the named host.
+
+    :raises SettingsError: if an archive, its digest or a listener's CA certificates cannot be
+        found.
     """
     return _site(cluster).hosts[name]
 
 
 def fleet(cluster: Cluster) -> Fleet:
-    """The hosts with their stores, for `deploys/rotate_certs.py`."""
-    of = _site(cluster)
-    certificates = {name: here.certificates for name, here in of.hosts.items()}
-    # In the order of the services: what one needs of another is renewed before.
+    """Return all hosts with their keystores, in rotation order, for `deploys/rotate_certs.py`."""
+    context = _site(cluster)
+    certificates = {name: host_site.certificates for name, host_site in context.hosts.items()}
+    # In the order of `SERVICES`, so that a service is renewed before those that depend on it.
     order = sorted(cluster.nodes, key=lambda name: SERVICES.index(service_of(cluster.nodes[name])))
 
-    def former(name: str) -> bool:
-        life = service_of(cluster.nodes[name]).life
-        return life.is_former(life.observe(name, of.running), of.running[name])
+    def is_former(name: str) -> bool:
+        lifecycle = service_of(cluster.nodes[name]).life
+        return lifecycle.is_former(lifecycle.observe(name, context.running), context.running[name])
 
     return Fleet(
         hosts={name: certificates[name] for name in order if name not in cluster.absent},
         absent={name: certificates[name] for name in order if name in cluster.absent},
         settings=cluster.shared.rotate,
         service=lambda name: service_of(cluster.nodes[name]).life.observe(
-            name, of.running, now=True
+            name, context.running, now=True
         ),
-        former=former,
+        former=is_former,
     )
 
 
 def servers(cluster: Cluster, listener: str) -> list[str]:
-    """``host:port`` of each host that has the listener of that name, as its users reach it."""
+    """Return the ``host:port`` at which clients reach the named listener on each host
+    that has it.
+    """
     return [
-        item.reached or f"{here.certificates.hostname}:{item.port}"
-        for here in _site(cluster).hosts.values()
-        for _, item in here.certificates.listeners
-        if item.name == listener
+        port.reached or f"{host_site.certificates.hostname}:{port.port}"
+        for host_site in _site(cluster).hosts.values()
+        for _, port in host_site.certificates.listeners
+        if port.name == listener
     ]
 
 
 def exporters(cluster: Cluster) -> dict[str, str]:
-    """The service of each host that shows metrics, by the ``host:port`` that does. Controllers that
-    are to take ZooKeeper's place may not run yet."""
+    """Return the service name of each host that exports metrics, by the exporter's ``host:port``.
+
+    Controllers are omitted while the cluster has ZooKeeper, as they may not run yet.
+    """
     return {
         f"{node.common.hostname}:{node.metrics.port}": node.unit
         for node in cluster.nodes.values()
@@ -442,29 +473,35 @@ def exporters(cluster: Cluster) -> dict[str, str]:
 
 
 def volume_keys(cluster: Cluster) -> dict[str, VolumesHost]:
-    """Every host's volumes, by host name."""
+    """Return the volumes role's input for every host, by host name."""
     return _site(cluster).volumes
 
 
 def hardened(cluster: Cluster) -> dict[str, HardenedHost]:
-    """Every host by the inventory's name."""
+    """Return the hardening role's input for every host, by host name."""
     return {name: here.hardening for name, here in _site(cluster).hosts.items()}
 
 
 def in_turn(cluster: Cluster) -> list[str]:
-    """Hosts of this run in their turns, those first that others stand on."""
-    each = [(service.life, _site(cluster).of(service)) for service in SERVICES]
-    return [name for life, hosts in each for name in life.order(hosts, [*filter(in_run, hosts)])]
+    """Return this run's hosts in rolling restart order, each service before those that depend on
+    it.
+    """
+    services = [(service.life, _site(cluster).of(service)) for service in SERVICES]
+    return [
+        name
+        for lifecycle, hosts in services
+        for name in lifecycle.order(hosts, [*filter(in_run, hosts)])
+    ]
 
 
 def spared(cluster: Cluster, name: str) -> Callable[[], None]:
-    """Raises when the cluster cannot do without that host's service for a while."""
+    """Return a health check that raises an error if the host's service cannot be stopped safely."""
     service = service_of(cluster.nodes[name])
     return partial(service.life.gate, name, _site(cluster).of(service, absent_too=True))
 
 
 def ebs_hosts(cluster: Cluster) -> dict[str, EbsHost]:
-    """The hosts with EBS volumes, by the inventory's names."""
+    """Return the EBS role's input for each host with EBS volumes, by inventory name."""
     return {
         name: EbsHost(
             cluster=cluster.name,

@@ -1,4 +1,4 @@
-"""Lets one run install a Java and change to it, but never restart a service without one."""
+"""Lets one run install a new Java and switch to it, but never restart a service without Java."""
 
 from __future__ import annotations
 
@@ -19,6 +19,8 @@ _WHAT = "whether common_java exists"
 
 
 class NewJava(Part):
+    """Refuses a run if a running service's common_java is missing and no new package has it."""
+
     @property
     def questions(self) -> Iterable[Question[Any]]:
         return (self._question,)
@@ -35,10 +37,14 @@ class NewJava(Part):
 
     @property
     def _question(self) -> Question[bool]:
+        """The probe for whether the service is running while common_java does not exist."""
         node = self.here.node
         return question(on_host.is_missing_for_restart, node.unit, node.common.java, blank=False)
 
     def _refuse_unless_installed(self) -> None:
+        """Raise OperationError if Java is missing and this run installs no package that may have
+        it.
+        """
         if known(recall(self._question), _WHAT):
             base = base_question(self.here.base.packages, self.here.base.accounts)
             missing, _ = known(recall(base), "installed packages")
@@ -48,8 +54,7 @@ class NewJava(Part):
 
 @operation()
 def installed_java(java: str, asked: Question[bool]) -> Commands:
-    """
-    Stops the run unless its packages have installed the launcher.
+    """Stop the run if the Java launcher is still missing after the packages were installed.
 
     + java: path of the launcher
     """

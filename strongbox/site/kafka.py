@@ -1,4 +1,4 @@
-"""Kafka's brokers, as their role and everybody else is told of them."""
+"""Builds a broker's role input and keystores from the declared cluster."""
 
 from __future__ import annotations
 
@@ -19,6 +19,7 @@ unit, life = USER, KAFKA
 
 
 def host(cluster: Cluster, node: Node) -> BrokerHost:
+    """Return the kafka role's input for one broker."""
     assert node.kafka is not None
     base_dir, disks = node.common.base_dir, node.volumes
     layout = Layout(base_dir)
@@ -48,6 +49,7 @@ def host(cluster: Cluster, node: Node) -> BrokerHost:
 
 
 def stores(cluster: Cluster, node: Node) -> Mapping[str, Store]:
+    """Return a broker's keystores by base path, with the ports that present them."""
     settings, common = node.kafka, node.common
     assert settings is not None
     tls = Layout(common.base_dir).tls
@@ -70,12 +72,15 @@ def stores(cluster: Cluster, node: Node) -> Mapping[str, Store]:
 
 
 def _entrance(cluster: Cluster, node: Node, settings: KafkaSettings, item: Entrance) -> Store:
-    """For applications."""
+    """Return the keystore of one listener for applications."""
     name = node.common.hostname
     names = node.tls.extra_names if item.name == "CLIENT" else item.names
-    # A verification shows all ports a certificate of another authority than theirs.
-    strange = item.name == "CLIENT" and not cluster.zookeepers
-    logs_in = (item.certificate and item.login) or (strange and node.tls.client_issuer == "own")
+    # A verification presents a certificate from another CA to every port. Without ZooKeeper's CA,
+    # this one is used.
+    is_other_ca_identity = item.name == "CLIENT" and not cluster.zookeepers
+    logs_in = (item.certificate and item.login) or (
+        is_other_ca_identity and node.tls.client_issuer == "own"
+    )
     return Store(
         leaf.broker_client_listener(
             cluster.name,
@@ -97,6 +102,6 @@ def _entrance(cluster: Cluster, node: Node, settings: KafkaSettings, item: Entra
                 hybrid=item.hybrid,
             ),
         ),
-        shown_as="clients" if strange else "",
+        shown_as="clients" if is_other_ca_identity else "",
         issuers=item.issuers,
     )

@@ -1,7 +1,7 @@
-"""Refuses a run that would lock a host out of a hybrid-only listener.
+"""Refuses a run that would lock a host out of a listener that requires hybrid key exchange.
 
 `roles.common.key_exchange` has the rules. A cluster that neither declares nor runs such a listener
-answers one probe, together with all others.
+costs one probe, which is batched with the run's other probes.
 """
 
 from __future__ import annotations
@@ -42,6 +42,8 @@ INTERNAL, CLIENT = "internal", "client"
 
 
 class HybridKeyExchange(Part):
+    """Tests that a host's TLS clients support the hybrid key exchange that listeners require."""
+
     @property
     def questions(self) -> Iterable[Question[Any]]:
         node = self.here.node
@@ -61,25 +63,29 @@ class HybridKeyExchange(Part):
 
 @operation()
 def installed_clients(peer: Peer, listeners: Listeners, asked: Question[Clients]) -> Commands:
-    """
-    Tests the TLS clients that this run has installed, which the plan could not know.
+    """Stop the run if the newly installed TLS clients lack a required hybrid key exchange.
+
+    They could not be tested when the run was planned.
 
     + peer: this host, as it was when the run was planned
     """
     changing(f"test {peer.java}, python3 and openssl for hybrid key exchange")
     if state.is_executing:
-        found = known(ask(asked, host.name), "the key exchange of its TLS clients")
-        now = replace(peer, clients=found, installs=False)
-        if problem := next(key_exchange.problems_of(now, listeners), ""):
+        clients = known(ask(asked, host.name), "the key exchange of its TLS clients")
+        current = replace(peer, clients=clients, installs=False)
+        if problem := next(key_exchange.problems_of(current, listeners), ""):
             raise refuse(problem)
     yield StringCommand(":")
 
 
 def refuse_lockouts(here: HostSite) -> None:
-    """Raise OperationError if the run would lock hosts out. Warn of clients that it cannot test."""
+    """Raise OperationError if the run would lock a host out of a hybrid-only listener.
+
+    Also warn that applications and operators' tools, which cannot be tested, may be locked out.
+    """
     peers = _peers(here)
-    if found := key_exchange.problems(peers):
-        raise OperationError("\n    ".join(found))
+    if lockouts := key_exchange.problems(peers):
+        raise OperationError("\n    ".join(lockouts))
     for name, setting in Listeners.of(peers.values()).tightened.items():
         if name != CONTROLLER:
             users = "operators' tools" if name == INTERNAL else "applications"
@@ -90,7 +96,9 @@ def refuse_lockouts(here: HostSite) -> None:
 
 
 def declared_peer(node: Node) -> Peer:
-    """Return what the declaration says of a host."""
+    """Return the listeners that a host is declared to serve and to use, and which of them are
+    hybrid.
+    """
     listeners: dict[str, tuple[str, bool]] = {}
     uses: tuple[str, ...] = ()
     if kafka := node.kafka:
@@ -128,11 +136,14 @@ def _clients_question(node: Node) -> Question[Clients]:
 
 
 def _peers(here: HostSite) -> Mapping[str, Peer]:
-    """Return all hosts as they were when the run was planned; none if no listener is hybrid."""
+    """Return each host's key exchange state at planning time; empty if no listener is hybrid."""
     return once("hybrid key exchange", lambda: _observe(here))
 
 
 def _observe(here: HostSite) -> dict[str, Peer]:
+    """Probe the key exchange of all hosts; empty if no hybrid-only listener is declared
+    or running.
+    """
     cluster = here.cluster
     nodes = {name: node for name, node in cluster.nodes.items() if name not in cluster.absent}
 
@@ -150,6 +161,7 @@ def _observe(here: HostSite) -> dict[str, Peer]:
 
 
 def _tested(here: HostSite, process: Process) -> Peer:
+    """Return a host's declared key exchange with what its service and TLS clients support now."""
     with ctx_host.use(inventory.get_host(here.name)):
         base = base_question(here.base.packages, here.base.accounts)
         missing, _ = known(recall(base), "installed packages")

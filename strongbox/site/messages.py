@@ -1,4 +1,6 @@
-"""Message encryption of one application: its declaration, and signing keys on record, in files."""
+"""Builds an application's message encryption files from the declaration and recorded
+signing keys.
+"""
 
 from __future__ import annotations
 
@@ -30,15 +32,16 @@ from strongbox.roles.tls.manifest import Manifest
 _ENCRYPT = {"value.serializer": "strongbox.messages.EncryptingSerializer"}
 _DECRYPT = {
     "value.deserializer": "strongbox.messages.DecryptingDeserializer",
-    # It would commit records that still wait for their key.
+    # Auto-commit would commit records that are still waiting for their decryption key.
     "enable.auto.commit": "false",
 }
 
 
 class ApplicationMessages:
-    """
-    :param name: its principal.
-    :param coming: signing keys that count as if they were on record, by writer.
+    """The message encryption configuration of one application or connector.
+
+    :param name: the application's principal.
+    :param coming: signing keys to treat as already recorded, by writer.
     :param proven: returns the ``clients`` CA's manifest, which must list the writers' keys. Without
         it, `settings` are unauthenticated and only fit to be compared.
     """
@@ -58,27 +61,34 @@ class ApplicationMessages:
     def bundled(
         self, issuer: Issuer, former: Path, place: str, bundle: Mapping[str, bytes]
     ) -> dict[str, bytes]:
-        """More files of its bundle; see `client_bundle.More`. A signing key stays the same as long
-        as the former bundle is there."""
+        """Return the message encryption files for the application's bundle; see
+        `client_bundle.More`.
+
+        A writer keeps the signing key of its former bundle, if that exists, or gets a new one. The
+        key is recorded for its readers.
+        """
         if not (self.writes or self.reads):
             return {}
         java = {"strongbox.settings.file": f"{_usable(place)}/{MESSAGES}"}
         java |= (_ENCRYPT if self.writes else {}) | (_DECRYPT if self.reads else {})
-        found = {
+        extra_files = {
             JAVA_MESSAGES: uncompressed(bundle[JAVA]) + java_properties((), java),
             SPRING_MESSAGES: uncompressed(bundle[SPRING]) + java_properties((), for_spring(java)),
         }
         if self.writes:
             key = former / SIGNING_KEY
-            found[SIGNING_KEY] = key.read_bytes() if key.exists() else signing_keys.new()
-            record_signing_key(issuer, self.name, found[SIGNING_KEY], is_new=not key.exists())
-        return found | {MESSAGES: self.properties(place)}
+            extra_files[SIGNING_KEY] = key.read_bytes() if key.exists() else signing_keys.new()
+            record_signing_key(issuer, self.name, extra_files[SIGNING_KEY], is_new=not key.exists())
+        return extra_files | {MESSAGES: self.properties(place)}
 
     def properties(self, place: str) -> bytes:
-        """The libraries' settings; no secret."""
+        """Render the settings file of the encryption libraries, which contains no secret."""
         return files.render(self.settings(place))
 
     def settings(self, place: str) -> dict[str, str]:
+        """Return the encryption libraries' settings for a bundle installed in the directory
+        `place`.
+        """
         key_file = f"{_usable(place)}/{SIGNING_KEY}"
         accepted = self._accepted()
         if self._proven and any(accepted.values()):
@@ -86,22 +96,28 @@ class ApplicationMessages:
         return files.properties(self._settings, self.name, key_file, accepted)
 
     def _require_signed(self, proven: Manifest, accepted: Mapping[str, list[str]]) -> None:
+        """Raise an error unless the signed manifest lists every accepted key, except
+        pending ones.
+        """
         for writer, keys in accepted.items():
-            coming = self._coming.get(writer)
-            own = signing_keys.public_key(writer, coming) if coming else None
+            pending = self._coming.get(writer)
+            pending_public = signing_keys.public_key(writer, pending) if pending else None
             for key in keys:
-                if key != own:
+                if key != pending_public:
                     proven.require(manifest.writer_entry(writer, key))
 
     def signing_keys(self) -> list[str]:
+        """Return this application's recorded public signing keys, which its readers accept."""
         return signing_keys.accepted(self._record, self.name)
 
     def unknown_writers(self) -> list[str]:
-        """Those of topics that it reads that have no signing key yet."""
+        """Return the writers of the topics that this application reads that have no signing key
+        yet.
+        """
         return [name for name, keys in self._accepted().items() if not keys]
 
     def readers(self) -> list[str]:
-        """Others that read what this one writes, and have their settings already."""
+        """Return the other applications that read this one's topics and already have a bundle."""
         names = {name for topic in self.writes for name in self._settings.topics[topic].readers}
         return sorted(
             name
@@ -110,6 +126,9 @@ class ApplicationMessages:
         )
 
     def _accepted(self) -> dict[str, list[str]]:
+        """Return the accepted public keys of each writer of the topics that this
+        application reads.
+        """
         topics = [self._settings.topics[topic] for topic in self.reads]
         writers = dict.fromkeys(writer for topic in topics for writer in topic.writers)
         return {
@@ -132,16 +151,16 @@ def record_signing_key(issuer: Issuer, writer: str, private: bytes, is_new: bool
 
 
 def other_use(cluster: Cluster, key: str) -> str:
-    """The setting that has the same key for volumes, if one does.
+    """Return the setting that uses a message encryption key for volumes too; empty if none does.
 
-    A Vault can have many addresses, so the same path in another one counts too.
+    A Vault can have many addresses, so the same key path at another address also counts.
     """
     scheme, _, key_id = key.partition(":")
     if scheme == "vault":
         key_id = _whole(cluster.messages.vault_namespace, key_id)
     for node in cluster.nodes.values():
-        whole = _whole(node.custody.vault_namespace, node.custody.vault_key)
-        custody = node.custody.model_copy(update={"vault_key": whole})
+        vault_path = _whole(node.custody.vault_namespace, node.custody.vault_key)
+        custody = node.custody.model_copy(update={"vault_key": vault_path})
         for settings in (custody, node.ebs):
             for field, value in settings:
                 if key_id == value or (isinstance(value, tuple) and key_id in value):
@@ -150,12 +169,14 @@ def other_use(cluster: Cluster, key: str) -> str:
 
 
 def _whole(namespace: str, key: str) -> str:
-    """The path of a key in Vault."""
+    """Return the path of a Vault key, including its namespace."""
     return f"{namespace.strip('/')}/{key}".strip("/")
 
 
 def place_in(folder: Path) -> str:
-    """The place that the paths in a writer's bundle name; empty when there is no such bundle."""
+    """Return the directory that the paths in a writer's bundle point to; empty without such a
+    bundle.
+    """
     path = folder / MESSAGES
     text = decode(path.read_bytes(), "replace") if path.exists() else ""
     found = re.search(rf"^{KEY_FILE} = (.*)/{SIGNING_KEY}$", text, re.MULTILINE)

@@ -1,4 +1,4 @@
-"""How far a cluster is on its way from ZooKeeper to controllers, as its hosts say."""
+"""Determines from the hosts how far a cluster's migration from ZooKeeper to KRaft is."""
 
 from __future__ import annotations
 
@@ -26,32 +26,30 @@ Seen = TypeVar("Seen", bound=Service)
 
 
 def as_found(cluster: Cluster, without: Collection[str] = ()) -> Cluster:
-    """The cluster in the phase that its hosts are configured for.
+    """Return the cluster in the migration phase that its hosts are configured for.
 
-    :param without: hosts that cannot be looked at.
+    :param without: hosts that cannot be inspected.
     """
     controllers = [
         name for name in cluster.controllers.keys() - without if inventory.get_host(name).connected
     ]
     # Controllers that cannot be inspected may still be needed.
-    of_controllers = _configured(cluster, controllers) if controllers else [Phase.CONTROLLERS]
-    of_brokers = _configured(cluster, cluster.brokers.keys() - without)
-    found = present(of_controllers, of_brokers)
+    controller_phases = _configured(cluster, controllers) if controllers else [Phase.CONTROLLERS]
+    broker_phases = _configured(cluster, cluster.brokers.keys() - without)
+    phase = present(controller_phases, broker_phases)
     if controllers:
-        logger.info(f"{cluster.name}: {plan.configured_for(found, of_brokers)}")
-    return replace(cluster, migration=found)
+        logger.info(f"{cluster.name}: {plan.configured_for(phase, broker_phases)}")
+    return replace(cluster, migration=phase)
 
 
 def refuse_without_zookeeper(cluster: Cluster) -> None:
-    """
-    :raises OperationError: when the inventory has no ZooKeeper any more, and its hosts need it.
-    """
-    # One broker tells, as all are configured before any restarts.
-    asked = [*cluster.controllers, *list(cluster.brokers)[:1]]
-    # Kafka 4 cannot end a migration, and none of its controllers would become the active one.
-    can_end = parts.release(next(iter(cluster.controllers.values()))).zookeeper
-    is_lost = can_end and cluster.shared.migrate.finalise == cluster.name
-    if needs_zookeeper(_configured(cluster, asked), is_lost):
+    """Raise OperationError if the hosts still need ZooKeeper. Call when the inventory has none."""
+    # One broker is enough, as all brokers are configured before any of them restarts.
+    inspected = [*cluster.controllers, *list(cluster.brokers)[:1]]
+    # Kafka 4 cannot finalise a migration: none of its controllers would become the active one.
+    can_finalise = parts.release(next(iter(cluster.controllers.values()))).zookeeper
+    is_finalising = can_finalise and cluster.shared.migrate.finalise == cluster.name
+    if needs_zookeeper(_configured(cluster, inspected), is_finalising):
         raise OperationError(
             f"{cluster.name} still depends on ZooKeeper: restore the group zookeepers (or "
             "kafka_joins) and finish the migration: see `strongbox help migration`. Nothing was "
@@ -60,12 +58,13 @@ def refuse_without_zookeeper(cluster: Cluster) -> None:
 
 
 def _configured(cluster: Cluster, names: Iterable[str]) -> list[Phase]:
+    """Return the migration phase of each named host that is reachable and has a configuration."""
     found = properties(cluster, names, plan.PROPERTIES)
     return [plan.configured(item) for item in found.values() if item]
 
 
 def configuration(cluster: Cluster, name: str) -> str:
-    """Path of that of a broker or controller."""
+    """Return the path of a broker's or controller's properties file."""
     node = cluster.nodes[name]
     return str(service_of(node).host(cluster, node).properties)
 
@@ -73,25 +72,29 @@ def configuration(cluster: Cluster, name: str) -> str:
 def properties(
     cluster: Cluster, names: Iterable[str], of: Sequence[str]
 ) -> dict[str, dict[str, str]]:
-    """What brokers and controllers are configured with, as far as hosts can be reached."""
-    found = {}
+    """Return the properties named in `of` from each reachable broker or controller, by
+    host name.
+    """
+    by_host = {}
     for name in names:
         host = inventory.get_host(name)
         if host.connected:
-            seen = properties_question(configuration(cluster, name), of).of(host)
-            found[name] = known(seen, f"the configuration of {name}")
-    return found
+            values = properties_question(configuration(cluster, name), of).of(host)
+            by_host[name] = known(values, f"the configuration of {name}")
+    return by_host
 
 
 def standing(cluster: Cluster, serves: Callable[[], bool] = lambda: True) -> Standing:
-    """
-    :param serves: whether every partition can be read and written; asked when the rest is well.
+    """Query ZooKeeper, the controllers and the brokers, and return the migration's state.
+
+    :param serves: returns whether every partition can be read and written. Called only if all hosts
+        are running and up to date.
     """
     name, node = next(iter(cluster.brokers.items()))
-    here = site(cluster, name)
+    host_site = site(cluster, name)
     unsettled = [
-        *_unsettled(CONTROLLER.life, here.controllers),
-        *_unsettled(KAFKA.life, here.brokers),
+        *_unsettled(CONTROLLER.life, host_site.controllers),
+        *_unsettled(KAFKA.life, host_site.brokers),
     ]
     ask = parts.ensemble(cluster, node).ask_command("look")
     return Standing(
@@ -99,16 +102,16 @@ def standing(cluster: Cluster, serves: Callable[[], bool] = lambda: True) -> Sta
         phase=cluster.phase,
         known=told(inventory.get_host(name).get_fact(EnsembleState, ask=ask)),
         unsettled=unsettled,
-        brokers=[node.settings.broker_id for node in here.brokers.values()],
+        brokers=[node.settings.broker_id for node in host_site.brokers.values()],
         serves=not unsettled and serves(),
     )
 
 
 def _unsettled(life: Lifecycle[Node, Seen], hosts: Mapping[str, Node]) -> list[str]:
-    """Those that do not serve, or not as they are declared."""
-    seen = {name: life.observe(name, hosts, now=True) for name in hosts}
+    """Return the hosts whose service is down, does not respond or has an outdated configuration."""
+    observed = {name: life.observe(name, hosts, now=True) for name in hosts}
     return [
         name
-        for name, item in seen.items()
-        if not item.running or item.silent or life.outdated(item, hosts[name])
+        for name, service in observed.items()
+        if not service.running or service.silent or life.outdated(service, hosts[name])
     ]

@@ -1,4 +1,4 @@
-"""What `strongbox.roles.moves` is told of the declared cluster."""
+"""Builds the desired replica placement for `strongbox.roles.moves` from the declared cluster."""
 
 from __future__ import annotations
 
@@ -12,7 +12,7 @@ from strongbox.roles.moves.outlook import MIB, Wanted
 
 
 def everywhere(cluster: Cluster) -> Wanted:
-    """On all declared brokers, with the copies that are declared."""
+    """Return a placement on all declared brokers, with the declared replication factors."""
     topics = cluster.access.topics
     return Wanted(
         names=cluster.broker_names,
@@ -23,8 +23,9 @@ def everywhere(cluster: Cluster) -> Wanted:
 
 
 def wanted(cluster: Cluster) -> Wanted:
-    """
-    :raises OperationError: while brokers belong to ZooKeeper and to controllers.
+    """Return the desired placement for a partition reassignment, vacating the brokers in move_off.
+
+    :raises OperationError: during a takeover, or if move_off is set during a migration to KRaft.
     """
     settings = cluster.shared.move
     if cluster.joins:

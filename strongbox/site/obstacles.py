@@ -1,4 +1,4 @@
-"""What stands in the way of a run: all of it, on all of its hosts, in one message."""
+"""Runs the prechecks of all hosts before any change, and reports all failures in one error."""
 
 from __future__ import annotations
 
@@ -19,17 +19,21 @@ _UNCHANGED = "Nothing was changed."
 
 
 def refuse_obstacles(cluster: Cluster) -> None:
-    """Called by every host while the run is planned."""
-    _of(cluster, host.name)  # at the same time as the others; then one puts the answers together
-    if found := once("obstacles", lambda: _everywhere(cluster)):
-        raise OperationError("\n    ".join([*found, _UNCHANGED]))
+    """Raise one OperationError that lists the failed prechecks of all hosts in the run.
+
+    Call on every host while the run is planned.
+    """
+    _of(cluster, host.name)  # hosts do this in parallel; then one of them combines the results
+    if failures := once("obstacles", lambda: _everywhere(cluster)):
+        raise OperationError("\n    ".join([*failures, _UNCHANGED]))
 
 
 def _everywhere(cluster: Cluster) -> list[str]:
+    """Return the error lines of all hosts' prechecks and of the cluster-wide ones."""
     names = sorted(filter(in_run, cluster.nodes))
-    found = [line for name in names for line in _of(cluster, name)]
-    found += _refused(partial(key_exchange.refuse_lockouts, site(cluster, host.name)))
-    return found + _refused(partial(refuse_while_locked, site(cluster, host.name).all_volumes))
+    failures = [line for name in names for line in _of(cluster, name)]
+    failures += _refused(partial(key_exchange.refuse_lockouts, site(cluster, host.name)))
+    return failures + _refused(partial(refuse_while_locked, site(cluster, host.name).all_volumes))
 
 
 def _of(cluster: Cluster, name: str) -> list[str]:
@@ -37,11 +41,13 @@ def _of(cluster: Cluster, name: str) -> list[str]:
 
 
 def _look(cluster: Cluster, name: str) -> list[str]:
+    """Run one host's prechecks and return their error lines."""
     with ctx_host.use(inventory.get_host(name)):
         return [line for check in site(cluster, name).obstacles for line in _refused(check)]
 
 
 def _refused(check: Callable[[], object]) -> list[str]:
+    """Run a precheck and return the lines of its OperationError; empty if it passes."""
     try:
         check()
     except OperationError as error:

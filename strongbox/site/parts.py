@@ -1,4 +1,4 @@
-"""What every host has, whichever service runs there, in the words of each role."""
+"""Builds the role inputs that all services share, and validates settings that span roles."""
 
 from __future__ import annotations
 
@@ -57,8 +57,9 @@ _OF_WORKERS = (
 
 
 def archive(node: Node) -> Archive:
-    """
-    :raises SettingsError: when it or its digest cannot be found.
+    """Return the Kafka archive of a node's service, with its digest.
+
+    :raises SettingsError: if the archive or its digest cannot be found.
     """
     try:
         return _archive(node.service.archive, node.service.archive_sha512)
@@ -70,9 +71,9 @@ _archive = cache(archives.resolve)
 
 
 def release(node: Node) -> Release:
-    """That of Kafka in the host's archive.
+    """Return the Kafka release in a node's archive.
 
-    :raises SettingsError: when it is not known here, or cannot be found.
+    :raises SettingsError: if the release is not supported, or the archive cannot be found.
     """
     try:
         return release_of(archive(node))
@@ -81,8 +82,7 @@ def release(node: Node) -> Release:
 
 
 def archive_problems(cluster: Cluster) -> list[str]:
-    """Archives and digests that cannot be found on this machine, and what cannot be with the
-    releases in them, one line each."""
+    """Return an error line for each missing archive or digest and each unsuitable Kafka release."""
     hosts: dict[str, list[str]] = {}
     for name, node in cluster.nodes.items():
         setting = node.service.key("archive")
@@ -100,19 +100,21 @@ def archive_problems(cluster: Cluster) -> list[str]:
 
 
 def _release_problems(cluster: Cluster, node: Node, setting: str) -> list[str]:
+    """Return the conflicts between a node's Kafka release and the cluster's mode or settings."""
     found = release(node)
-    ensemble = cluster.has_zookeeper
-    wrong, take = ("cannot use", KAFKA_3) if ensemble else ("needs", KAFKA_4)
-    # Controllers run with a 3.9 too, on their way to 4; one that is not named could be either.
-    if found.zookeeper != take.zookeeper and (ensemble or not tells(archive(node))):
-        has, named = "has", ""
+    has_zookeeper = cluster.has_zookeeper
+    wrong, required = ("cannot use", KAFKA_3) if has_zookeeper else ("needs", KAFKA_4)
+    # Controllers also run on 3.9, before an upgrade to 4. An archive of unknown release could be
+    # either.
+    if found.zookeeper != required.zookeeper and (has_zookeeper or not tells(archive(node))):
+        has, advice = "has", ""
         if archive(node).is_url:
-            has, named = "is, by its file name,", ", with Apache's file name"
+            has, advice = "is, by its file name,", ", with Apache's file name"
         if cluster.leaves_zookeeper:
-            named += ", or, after the last phase, remove the group zookeepers from the inventory"
+            advice += ", or, after the last phase, remove the group zookeepers from the inventory"
         return [
             f"{setting}: {node.service.archive} {has} Kafka {found.name}, which {wrong} ZooKeeper: "
-            f"use {take.name}{named}"
+            f"use {required.name}{advice}"
         ]
     migrates = cluster.leaves_zookeeper and not node.zookeeper
     if migrates and (old := older_than_migrates(archive(node))):
@@ -135,8 +137,11 @@ def _release_problems(cluster: Cluster, node: Node, setting: str) -> list[str]:
     ]
 
 
-@lru_cache(maxsize=len(KNOWN))  # all brokers have the same topics and rights
+@lru_cache(maxsize=len(KNOWN))  # all brokers have the same topics and ACLs
 def _access_problems(cluster: Cluster, of: Release) -> list[str]:
+    """Return an error line for each topic setting or ACL that the Kafka release does not
+    support.
+    """
     return [
         *(
             f"access_topics: {name}: {problem}"
@@ -167,7 +172,7 @@ def redactor(node: Node) -> Redactor:
 
 
 def rule_problems(cluster: Cluster) -> list[str]:
-    """Redaction rules that cannot be used, one line each."""
+    """Return an error line for each invalid log redaction rule."""
     problems: list[str] = []
     for rules in {node.redaction.rules for node in cluster.nodes.values()}:
         try:
@@ -178,41 +183,43 @@ def rule_problems(cluster: Cluster) -> list[str]:
 
 
 def users_of(cluster: Cluster) -> dict[str, User]:
-    """Who logs in with a password."""
+    """Return the declared SASL/SCRAM users, by name."""
     return cluster.kafka.users if cluster.kafka else {}
 
 
 def outside(cluster: Cluster) -> dict[str, Mapping[str, Application]]:
-    """Applications with certificates of authorities outside, or tokens, by listener."""
+    """Return the applications that use an external CA's certificates or OIDC tokens, by
+    listener.
+    """
     return cluster.kafka.outside if cluster.kafka else {}
 
 
 def bearer(entrance: Entrance, name: str) -> Bearer:
-    """How an application logs in with a provider's tokens, or everybody in a domain.
+    """Return the OAuth client configuration for an application, or for all people of a domain.
 
-    :raises SettingsError: when it is neither of these.
+    :raises SettingsError: if the listener declares `name` as neither.
     """
     provider, domain = entrance.provider, name.rpartition("@")[2]
     assert provider is not None
-    people = name in entrance.people
+    is_domain = name in entrance.people
     if domain != name and domain in entrance.people:
         raise SettingsError(
             f"{name}: all people of a domain share one bundle: use the name {domain}"
         )
-    if not people and name not in entrance.applications:
+    if not is_domain and name not in entrance.applications:
         raise SettingsError(
             f"{name} is not among the applications or people of {entrance.name} in "
             "kafka_listeners: declare it there, then run deploys/site.py"
         )
-    scope = (people and provider.person_scope) or provider.scope
+    scope = (is_domain and provider.person_scope) or provider.scope
     return Bearer(
         provider.issuer,
         provider.tokens,
         provider.audience,
-        provider.person_claim if people else provider.claim,
-        [f"@{name}"] if people else entrance.applications[name].value,
+        provider.person_claim if is_domain else provider.claim,
+        [f"@{name}"] if is_domain else entrance.applications[name].value,
         " ".join(dict.fromkeys(f"{provider.required_scope} {scope}".split())),
-        (people and provider.person_client) or "",
+        (is_domain and provider.person_client) or "",
         issuers(provider.authorities) if provider.authorities else (),
         proof=provider.proof,
         required_scope=provider.required_scope,
@@ -220,29 +227,33 @@ def bearer(entrance: Entrance, name: str) -> Bearer:
 
 
 def compression(cluster: Cluster, principal: str) -> str:
-    """What somebody's messages are compressed with, who may send some that are not encrypted.
+    """Return the compression type for a principal's client bundle; empty for none.
 
-    :param principal: of an application, a user or an operator, or the domain of people.
+    LZ4 is chosen if ACLs let the principal write to a topic without message encryption, or if it is
+    an application without any ACLs yet.
+
+    :param principal: an application, a user, an operator, or a domain of people.
     """
-    rights = [
-        right
+    acls = [
+        acl
         for name, application in cluster.access.rights.items()
         if principal in (name, name.partition("@")[2])
-        for right in application.rights(name)
+        for acl in application.rights(name)
     ]
-    sent = {it.name for it in rights if it.allows and it.operation in ("WRITE", "ALL")
+    topics = {it.name for it in acls if it.allows and it.operation in ("WRITE", "ALL")
             and it.kind == "TOPIC"}  # fmt: skip
-    if rights:
-        return LZ4 if sent - {*written(cluster.messages, principal)} else ""
-    # An application mostly has its bundle before its rights. People and operators look, mostly.
-    people = cluster.kafka.domains if cluster.kafka else ()
-    return "" if "@" in principal or principal in people else LZ4
+    if acls:
+        return LZ4 if topics - {*written(cluster.messages, principal)} else ""
+    # An application usually gets its bundle before its ACLs. People and operators mostly read.
+    domains = cluster.kafka.domains if cluster.kafka else ()
+    return "" if "@" in principal or principal in domains else LZ4
 
 
 def name_problem(cluster: Cluster, name: str, certificate: bool = True) -> str:
-    """Why that name would be that of two applications; empty when it is of one.
+    """Return an error message if two applications would share the principal `name`, or else "".
 
-    :param certificate: one has, or shall have, a certificate of the cluster's own with it.
+    :param certificate: whether the cluster's own CA has issued, or is about to issue, a certificate
+        with that name.
     """
     if cluster.workers and name == PRINCIPAL:
         return _OF_WORKERS
@@ -251,24 +262,25 @@ def name_problem(cluster: Cluster, name: str, certificate: bool = True) -> str:
         **{f"kafka_listeners: {key}": item for key, item in outside(cluster).items()},
         "connectors": cluster.run_by_workers if cluster.workers else {},
     }
-    unsaid = [
+    clashes = [
         where
         for where, names in declared.items()
         if name in names and not names[name].same_as_certificate
     ]
-    if len(unsaid) + certificate <= 1:
+    if len(clashes) + certificate <= 1:
         return ""
     return (
-        f"{unsaid[0]}: {name} would share its principal and ACLs with the application that has a "
+        f"{clashes[0]}: {name} would share its principal and ACLs with the application that has a "
         "certificate of that name: choose another name, or set 'same_as_certificate': True if it "
         "is the same application"
     )
 
 
 def issuers(file: str) -> external.Chain:
-    """Authorities outside whose certificates a listener accepts, or its provider has.
+    """Load the external CA certificates that a listener trusts, for clients or for its OIDC
+    provider.
 
-    :raises SettingsError: when the file has others, or none.
+    :raises SettingsError: if the file has no CA certificate, or has other certificates.
     """
     try:
         return external.issuers(file)
@@ -277,8 +289,7 @@ def issuers(file: str) -> external.Chain:
 
 
 def user_problems(cluster: Cluster) -> list[str]:
-    """Authorities outside that cannot be trusted, and names of more than one application, one line
-    each."""
+    """Return an error line for each unusable external CA file and each principal used twice."""
     files = {
         file
         for node in cluster.brokers.values()
@@ -301,22 +312,24 @@ def user_problems(cluster: Cluster) -> list[str]:
         issued = identities.load(cluster.authority_folder)
     except IdentityError as error:
         return [*problems, str(error)]
-    found = {item.name for item in issued if item.is_application}
-    if cluster.workers and PRINCIPAL in found - names:
+    certificate_names = {item.name for item in issued if item.is_application}
+    if cluster.workers and PRINCIPAL in certificate_names - names:
         problems.append(
             f"{_OF_WORKERS}. Once all copies of that application's key are deleted, run: "
             f"strongbox client -i INVENTORY --forget {PRINCIPAL}"
         )
     names |= cluster.names_on_workers - {PRINCIPAL}
-    said = (name_problem(cluster, name, name in found) for name in sorted(names))
-    return [*problems, *filter(None, said)]
+    clashes = (name_problem(cluster, name, name in certificate_names) for name in sorted(names))
+    return [*problems, *filter(None, clashes)]
 
 
 def store(node: Node, base: str) -> stores.StorePaths:
+    """Return the paths of a node's keystore and truststore for a base path."""
     return stores.paths(base, node.tls.store_type)
 
 
 def volumes(cluster: Cluster, node: Node) -> VolumesHost:
+    """Return the volumes role's input for one node."""
     return VolumesHost(
         cluster=cluster.name,
         hostname=node.common.hostname,
@@ -330,36 +343,39 @@ def volumes(cluster: Cluster, node: Node) -> VolumesHost:
 
 
 def java_host(cluster: Cluster, node: Node, own: Folders, *data: str) -> dict[str, Any]:
-    """What every service's role is told of a host.
+    """Return the keyword arguments that the role inputs of all Java services have in common.
 
-    :param data: folders of the service beside its *own*.
+    :param data: further folders of the service, in addition to those in *own*.
     """
     folders = (own.root, own.data, own.logs, own.tmp, own.tls, *data)
-    shown = node.metrics.port and not node.zookeeper
+    exports_metrics = node.metrics.port and not node.zookeeper
     return {
         "settings": node.service,
         "common": node.common,
         "software": archive(node).directory,
         "log": redactor(node).log_of(node.unit, node.redaction),
         "guard": guard(cluster, node, folders),
-        "metrics": f"{metrics_folders(own.root)[1]}/kafka.prom" if shown else "",
+        "metrics": f"{metrics_folders(own.root)[1]}/kafka.prom" if exports_metrics else "",
         "recorded": Recorded(node.audit.period_s, node.audit.describes, node.audit.keep_gib),
     }
 
 
 def audit_problems(cluster: Cluster) -> list[str]:
-    """Files for the way to the company's SIEM that cannot be used, one line each."""
-    found = (
+    """Return an error line for each unusable file in the settings for forwarding to a SIEM."""
+    lines = (
         node.audit.as_written(problem)
         for node in cluster.nodes.values()
         for problem in audit_files.problems(node.audit, node.common.hostname)
     )
-    return list(dict.fromkeys(found))
+    return list(dict.fromkeys(lines))
 
 
 @lru_cache(maxsize=3)
 def addresses(cluster: Cluster, service: str, port: str) -> Sequence[str]:
-    """``host:port`` of each of the service's hosts, by the setting that has the port."""
+    """Return the ``host:port`` of each host of a service.
+
+    :param port: the name of the service's setting that holds the port.
+    """
     return [
         f"{node.common.hostname}:{getattr(node.service, port)}"
         for node in cluster.nodes.values()
@@ -368,41 +384,50 @@ def addresses(cluster: Cluster, service: str, port: str) -> Sequence[str]:
 
 
 def quorum(cluster: Cluster, node: Node, base: str, number: int) -> Quorum | None:
-    """The controllers as that node reaches them, also those of a cluster that it joins; None in one
-    that has ZooKeeper.
+    """Return how a node reaches the KRaft controllers, including the old ones during a takeover.
 
-    :param base: of the store that it shows them.
-    :param number: the node's.
+    The result is None if the cluster has no controllers.
+
+    :param base: the base path of the keystore that the node presents to them.
+    :param number: the node's ID.
     """
     servers = addresses(cluster, ControllerSettings.unit, "port")
-    own = next((item for item in servers if item.startswith(f"{node.common.hostname}:")), "")
+    own_address = next(
+        (item for item in servers if item.startswith(f"{node.common.hostname}:")), ""
+    )
     brokers = {
         item.kafka.broker_id: f"{item.common.hostname}:{item.kafka.internal_port}"
         for item in cluster.brokers.values()
-        if item.kafka and own
+        if item.kafka and own_address
     }
     votes = not release(node).zookeeper
     settings = next((item.controller for item in cluster.controllers.values()), None)
     listeners = {settings.listener: settings.port} if settings else {}
-    found = Quorum(servers, store(node, base), number, own, brokers, votes, listeners=listeners)
+    config = Quorum(
+        servers, store(node, base), number, own_address, brokers, votes, listeners=listeners
+    )
     if cluster.joins and cluster.joins.controllers:
-        return _with_old(found, cluster.joins)
-    return found if servers else None
+        return _with_old(config, cluster.joins)
+    return config if servers else None
 
 
 def _with_old(found: Quorum, joins: Joined) -> Quorum:
-    """Brokers know only the controllers of a cluster that they join, then these and ours, and then
-    only ours, which have a port without TLS beside their own until it closes."""
+    """Return the quorum configuration for the current phase of a takeover.
+
+    Brokers first use only the old cluster's controllers, then both old and new, and finally only
+    the new ones. The new controllers have an additional plaintext port until the takeover closes
+    it.
+    """
     old = re.sub(r"\d+@", "", joins.controllers).split(",")
     name, port = joins.controllers_listener, int(old[0].rpartition(":")[2])
     plain = {name: port}
     if joins.phase < Adoption.SHARED:
         voters = joins.controllers if "@" in joins.controllers else ""
         return replace(found, servers=old, voters=voters, listeners=plain, plain=name)
-    in_plain = {server: f"{server.rpartition(':')[0]}:{port}" for server in found.servers}
+    plaintext = {server: f"{server.rpartition(':')[0]}:{port}" for server in found.servers}
     if joins.phase < Adoption.ALONE:
         found = replace(
-            found, servers=[*old, *in_plain.values()], own=in_plain.get(found.own, ""),
+            found, servers=[*old, *plaintext.values()], own=plaintext.get(found.own, ""),
             listeners={**plain, **found.listeners}, with_others=True, votes=False,
         )  # fmt: skip
     elif joins.phase < Adoption.CLOSED:
@@ -411,27 +436,33 @@ def _with_old(found: Quorum, joins: Joined) -> Quorum:
         return found
     if found.own:
         return replace(found, plain=name)
-    # Brokers have no such ports, and know them by the one that they use.
+    # Brokers do not listen on these ports, and need only the listener that they connect to.
     first = next(iter(found.listeners))
     return replace(found, listeners={first: found.listeners[first]}, plain=name)
 
 
 def as_zookeeper_client(node: Node) -> str:
-    """Base of the store that the node shows to ZooKeeper."""
+    """Return the base path of the keystore that a node presents to ZooKeeper."""
     return f"{node.common.base_dir}/{node.unit}/tls/zookeeper"
 
 
 def ensemble(cluster: Cluster, node: Node) -> Ensemble:
-    """ZooKeeper as that node reaches it, with the rights of a broker."""
+    """Return how a node connects to ZooKeeper with the brokers' identity.
+
+    During a takeover this is the old cluster's ZooKeeper, without TLS.
+    """
     if cluster.joins:
-        others, slash, folder = cluster.joins.zookeeper.partition("/")
-        return Ensemble(others.split(","), slash + folder, None)
+        old_servers, slash, folder = cluster.joins.zookeeper.partition("/")
+        return Ensemble(old_servers.split(","), slash + folder, None)
     servers = addresses(cluster, "zookeeper", "client_port")
     return Ensemble(servers, CHROOT, store(node, as_zookeeper_client(node)))
 
 
 def guard(cluster: Cluster, node: Node, folders: Sequence[str]) -> UnitGuard | None:
-    """Keeps a service from starting beside its volumes."""
+    """Return the guard that stops a service from starting unless its folders are on its volumes.
+
+    The result is None if the node's volumes are unencrypted.
+    """
     if node.volumes.unencrypted:
         return None
     return UnitGuard(*volumes_files.guard(volumes(cluster, node), folders))
@@ -439,5 +470,5 @@ def guard(cluster: Cluster, node: Node, folders: Sequence[str]) -> UnitGuard | N
 
 @cache
 def _custody(settings: CustodySettings) -> Custody:
-    """One for all hosts, as it reads an operator's identity once."""
+    """Return one `Custody` for all hosts, so that the operator's age identity is read only once."""
     return settings.custody()

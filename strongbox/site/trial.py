@@ -1,6 +1,6 @@
-"""Tries on a new host what the run will rely on, before any disk is formatted.
+"""Tests on a new host the programs that the run will rely on, before any disk is formatted.
 
-Each trial uses the role's own script, template or options, so it cannot differ from the real use.
+Each test uses the role's own script, template or options, so it cannot differ from the real use.
 """
 
 from __future__ import annotations
@@ -29,7 +29,7 @@ from strongbox.roles.volumes.pin import DECLARED
 from strongbox.site.host import journal_query
 from strongbox.site.hosts import HostSite
 
-#: Programs that no package of ours brings, and that a small image may lack.
+#: Programs that none of our packages installs, and that a minimal image may lack.
 REQUIRED = ("awk", "base64", "find", "grep", "sed", "setpriv", "sha256sum", "stdbuf", "tar")
 REQUIRED_FOR_VOLUMES = ("blkid", "flock", "mount", "wipefs")
 _LIMIT_S = 1800
@@ -37,30 +37,32 @@ _REPORT = "install the distribution's updates, and report it if that does not he
 
 
 def try_new_host(here: HostSite) -> None:
-    """Called by every host once its packages are installed. No host goes on if one fails."""
+    """Run the self-tests on a host that is not set up yet. If one fails, no host continues.
+
+    Call on every host once its packages are installed.
+    """
     here.part(Metrics).install_exporter()
-    # Both paths were read with all others, so a host that is set up costs no command.
+    # Both paths were probed with all others, so a host that is set up costs no extra command.
     paths = (here.root, f"/etc/systemd/system/{here.node.unit}.service")
-    seen = observed(paths)
-    if all(seen[path].kind is Kind.ABSENT for path in paths):
+    path_states = observed(paths)
+    if all(path_states[path].kind is Kind.ABSENT for path in paths):
         tried(name="Host: try its programs", trials=list(trials(here)))
     barrier(name="wait for all hosts: new hosts are tested", label="new hosts are tried")
 
 
 @operation()
 def tried(trials: Sequence[Trial]) -> Commands:
-    """
-    Runs the trials, and fails with a line for each that does not pass.
+    """Run the self-tests on the host, and fail with a line for each that does not pass.
 
-    + trials: none of them leaves anything on the host
+    + trials: the tests, none of which leaves anything on the host
     """
     changing(f"try {', '.join(item.what for item in trials)}")
-    sent = json.dumps([asdict(item) for item in trials])
-    yield StringCommand(programs.command(Path(on_host.__file__), _LIMIT_S), _stdin=sent)
+    payload = json.dumps([asdict(item) for item in trials])
+    yield StringCommand(programs.command(Path(on_host.__file__), _LIMIT_S), _stdin=payload)
 
 
 def trials(here: HostSite) -> Iterator[Trial]:
-    """Yield the trials of the features that the host is declared with."""
+    """Yield the self-tests for the features that the host is declared with."""
     volumes = () if here.volumes.settings.unencrypted else here.volumes.settings.layout.values()
     has_luks = any(item.encryption == "luks" for item in volumes)
     yield installed([*REQUIRED, *(REQUIRED_FOR_VOLUMES if volumes else ())])
@@ -79,6 +81,7 @@ def trials(here: HostSite) -> Iterator[Trial]:
 
 
 def installed(names: Sequence[str]) -> Trial:
+    """Return the self-test that the named programs are installed."""
     script = (
         f'missing=; for name in {shlex.join(names)}; do command -v "$name" || '
         'missing="$missing $name"; done; [ -z "$missing" ] || '
@@ -88,6 +91,7 @@ def installed(names: Sequence[str]) -> Trial:
 
 
 def sandbox(unit: str, java: str) -> Trial:
+    """Return the self-test that Java starts inside the service's systemd sandbox."""
     folder = f"/run/{TRIAL_UNIT}"
     template = templates(jvm.UNIT_TEMPLATES).get_template("sandbox.j2")
     service = (
@@ -100,12 +104,16 @@ def sandbox(unit: str, java: str) -> Trial:
 
 
 def journal(unit: str) -> Trial:
+    """Return the self-test that journalctl accepts the audit log's query."""
     script = programs.command(Path(journal_query.__file__), _LIMIT_S, unit)
     return Trial("the audit log's journal query", _REPORT, script)
 
 
 def guard() -> Trial:
-    """Declare the tmpfs as a volume: the guard must get as far as looking for its device."""
+    """Return the self-test that the start guard rejects an unencrypted folder.
+
+    The test declares the tmpfs as a volume, so the guard must get as far as looking for its device.
+    """
     text = scripts.guard().decode().replace(f"declared={DECLARED}\n", "declared=declared\n")
     script = (
         'mount=$(stat -c %m .); echo "luks $mount trial" >declared\n'
@@ -117,13 +125,16 @@ def guard() -> Trial:
 
 
 def device_mapper() -> Trial:
-    """The guard's way to read a volume's cipher from within a unit's device policy."""
+    """Return the self-test that dmsetup runs as the start guard calls it to read a volume's cipher.
+
+    The guard uses a systemd scope, because it runs under the unit's device policy.
+    """
     fix = "use a kernel with device-mapper; in a container, set volumes_unencrypted"
     return Trial("dmsetup", fix, "systemd-run --quiet --collect --scope dmsetup table")
 
 
 def cryptsetup() -> Trial:
-    """Format a small file with a throwaway key."""
+    """Return the self-test that formats a small file as LUKS2 with a throwaway key."""
     token = json.dumps({"type": "strongbox-trial", "keyslots": []})
     steps = (
         f'cryptsetup() {{ {shlex.join(WITH_FILES)} cryptsetup "$@"; }}',

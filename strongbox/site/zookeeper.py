@@ -1,4 +1,4 @@
-"""ZooKeeper, as its role and everybody else is told of it."""
+"""Builds a ZooKeeper server's role input and keystore from the declared cluster."""
 
 from __future__ import annotations
 
@@ -23,6 +23,7 @@ def _store(node: Node) -> str:
 
 @lru_cache(maxsize=1)
 def _members(cluster: Cluster) -> Mapping[int, str]:
+    """Return the host name of each ZooKeeper server, by server ID."""
     return {
         node.zookeeper.id: node.common.hostname
         for node in cluster.zookeepers.values()
@@ -31,6 +32,7 @@ def _members(cluster: Cluster) -> Mapping[int, str]:
 
 
 def host(cluster: Cluster, node: Node) -> ZookeeperHost:
+    """Return the zookeeper role's input for one server."""
     return ZookeeperHost(
         **parts.java_host(cluster, node, Layout(node.common.base_dir)),
         members=_members(cluster),
@@ -39,13 +41,14 @@ def host(cluster: Cluster, node: Node) -> ZookeeperHost:
 
 
 def stores(cluster: Cluster, node: Node) -> Mapping[str, Store]:
+    """Return a ZooKeeper server's keystore by base path, with the ports that present it."""
     settings, common = node.zookeeper, node.common
     assert settings is not None
     ports = [Listener(settings.client_port, "zookeeper", "zookeeper", "zookeeper")]
-    if len(cluster.zookeepers) > 1:  # one that is alone listens for no others
+    if len(cluster.zookeepers) > 1:  # a standalone server opens no quorum ports
         ports += [
             Listener(settings.election_port, "quorum", "zookeeper"),
-            Listener(settings.quorum_port, "quorum", "zookeeper", optional=True),  # the leader's
+            Listener(settings.quorum_port, "quorum", "zookeeper", optional=True),  # leader only
         ]
     spec = leaf.zookeeper_server(cluster.name, common.hostname, common.addresses)
     return {_store(node): Store(spec, tuple(ports), shown_as="zookeeper")}

@@ -1,0 +1,1 @@
+"""Verifies a running cluster against its declaration and writes compliance reports."""

@@ -1,4 +1,4 @@
-"""What is judged from what a running broker says of itself, and ZooKeeper of its nodes. Pure."""
+"""Checks of a running broker's loggers, dynamic settings and ACLs, and of znode ACLs. Pure."""
 
 from __future__ import annotations
 
@@ -16,11 +16,11 @@ from strongbox.roles.evidence.checking import Seen, check
 from strongbox.roles.evidence.model import CouldNotLook, Expected, ExpectedBroker, Judgement
 
 T = TypeVar("T")
-# All that Kafka keeps there and protects, but for /consumers, which it leaves open for clients of
-# old, and what its sessions come and go with.
+# The znodes that Kafka creates and protects. Left out are /consumers, which Kafka leaves open for
+# old clients, and ephemeral znodes.
 _NODES = ("", "/admin", "/brokers", "/brokers/ids", "/brokers/topics", "/cluster", "/config",
           "/controller_epoch", "/kafka-acl-changes")  # fmt: skip
-# With all that is below them, as far as it is not too much: what decides who may do what, first.
+# Read recursively, up to `_MOST_NODES` znodes. The trees that control access come first.
 _TREES = ("/kafka-acl", "/kafka-acl-extended", "/config/users", "/config/brokers", "/config/topics")
 _MOST_NODES = 1000
 _SECURITY = re.compile(
@@ -28,16 +28,18 @@ _SECURITY = re.compile(
     r"|password\..*|.*\.acl\..*|zookeeper\..*|config\.providers.*|metric\.reporters"
 )
 _STORE_PASSWORD = re.compile(r"(.*\.)?ssl\.(key|keystore|truststore)\.password")
-_AUDIT = "kafka.authorizer.logger"  # tells of refusals at INFO
+_AUDIT = "kafka.authorizer.logger"  # logs denied requests at INFO
 _LEVELS = ("OFF", "FATAL", "ERROR", "WARN", "INFO", "DEBUG", "TRACE", "ALL")
 
 
 def talks(declared: Expected) -> dict[str, Any] | None:
-    """What `probes/look.py` asks the broker; None on other hosts."""
+    """Return the requests that `probes/look.py` sends to the host's broker; None without
+    a broker.
+    """
     broker = declared.broker
     if broker is None:
         return None
-    asked = (
+    requests = (
         frames.describe_configs(frames.BROKER, str(broker.id)),
         frames.describe_configs(frames.BROKER_LOGGER, str(broker.id)),
         frames.describe_acls(),
@@ -46,12 +48,12 @@ def talks(declared: Expected) -> dict[str, Any] | None:
         "name": broker.hostname,
         "port": broker.port,
         **asdict(declared.identities["cluster"]),
-        "frames": [base64.b64encode(frame).decode() for frame in asked],
+        "frames": [base64.b64encode(frame).decode() for frame in requests],
     }
 
 
 def zookeeper(declared: Expected) -> dict[str, Any] | None:
-    """What it asks a ZooKeeper server on the broker's behalf; None for most hosts."""
+    """Return the query with which `probes/look.py` reads znode ACLs; None on all but one broker."""
     broker = declared.broker
     if broker is None or broker.zookeeper is None:
         return None
@@ -67,17 +69,18 @@ def zookeeper(declared: Expected) -> dict[str, Any] | None:
 
 
 def _said(seen: Seen, who: str, server: tuple[str, int]) -> Any:
-    found = seen[who]
-    if "error" in found:
+    """Return the response of the service `who`, or raise `CouldNotLook` if it did not answer."""
+    reply = seen[who]
+    if "error" in reply:
         raise CouldNotLook(
-            f"{who} at {server[0]}:{server[1]} did not answer: {found['error']}; check that it is "
+            f"{who} at {server[0]}:{server[1]} did not answer: {reply['error']}; check that it is "
             "running and reachable from the broker's host"
         )
-    return found
+    return reply
 
 
 def _told(declared: Expected, seen: Seen, question: int, read: Callable[[bytes], T]) -> T:
-    """What the broker says to one of the questions of `talks`."""
+    """Decode, with `read`, the broker's response to the request of `talks` at index `question`."""
     broker = _broker(declared)
     answers = _said(seen, "kafka", (broker.hostname, broker.port))
     try:
@@ -92,7 +95,7 @@ def _broker(declared: Expected) -> ExpectedBroker:
 
 
 def level(logger: str, levels: Mapping[str, str]) -> str:
-    """The level that a logger inherits: its own, or that of the nearest above it."""
+    """Return a logger's own level, or else that of its nearest configured ancestor."""
     name = logger
     while name and name not in levels:
         name = name.rpartition(".")[0]
@@ -105,15 +108,18 @@ def level(logger: str, levels: Mapping[str, str]) -> str:
 )  # fmt: skip
 def loggers(declared: Expected, seen: Seen) -> Judgement:
     levels = _broker(declared).levels
-    wrong, found = [], _told(declared, seen, 1, frames.configs)
-    for item in found:
-        wanted = level(item.name, levels)
-        if _LEVELS.index(item.value or "OFF") > _LEVELS.index(wanted):
-            wrong.append(
-                f"logger {item.name} is at level {item.value}, more verbose than {wanted}: reset "
+    findings, broker_loggers = [], _told(declared, seen, 1, frames.configs)
+    for item in broker_loggers:
+        limit = level(item.name, levels)
+        if _LEVELS.index(item.value or "OFF") > _LEVELS.index(limit):
+            findings.append(
+                f"logger {item.name} is at level {item.value}, more verbose than {limit}: reset "
                 "it with kafka-configs --entity-type broker-loggers"
             )
-    return Judgement(sorted(wrong), Observed(len(found), f"{len(found)} loggers of the broker"))
+    return Judgement(
+        sorted(findings),
+        Observed(len(broker_loggers), f"{len(broker_loggers)} loggers of the broker"),
+    )
 
 
 @check(
@@ -122,21 +128,21 @@ def loggers(declared: Expected, seen: Seen) -> Judgement:
 )  # fmt: skip
 def audit(declared: Expected, seen: Seen) -> Judgement:
     levels = {item.name: item.value for item in _told(declared, seen, 1, frames.configs)}
-    found = levels.get(_AUDIT)
-    if found is None:
+    audit_level = levels.get(_AUDIT)
+    if audit_level is None:
         raise CouldNotLook(
             f"the broker reports no level for {_AUDIT}: check that its authorizer is enabled and "
             "its logging configuration is as declared (deploys/site.py restores both)"
         )
-    quiet = _LEVELS.index(found) < _LEVELS.index("INFO")
+    omits_denials = _LEVELS.index(audit_level) < _LEVELS.index("INFO")
     return Judgement(
         [
-            f"{_AUDIT} is at level {found}, which omits denied requests: set it to INFO with "
+            f"{_AUDIT} is at level {audit_level}, which omits denied requests: set it to INFO with "
             "kafka-configs --entity-type broker-loggers"
         ]
-        if quiet
+        if omits_denials
         else [],
-        f"{_AUDIT} is at level {found}",
+        f"{_AUDIT} is at level {audit_level}",
     )
 
 
@@ -147,24 +153,29 @@ def audit(declared: Expected, seen: Seen) -> Judgement:
 )  # fmt: skip
 def settings(declared: Expected, seen: Seen) -> Judgement:
     properties = _broker(declared).properties
-    found = _told(declared, seen, 0, frames.configs)
+    configs = _told(declared, seen, 0, frames.configs)
 
     def is_as_in_file(name: str, value: str | None) -> bool:
-        """That is how a broker is told to read its stores again. Kafka hides secret values: only a
-        store's password must be the same, or the store would not open."""
+        """Return whether a dynamic setting only repeats its value in server.properties.
+
+        Such an override is how a broker is made to reload its stores. Kafka hides secret values, so
+        of those only a store password passes: with another value the store would not open.
+        """
         if value is None:
             return name in properties and bool(_STORE_PASSWORD.fullmatch(name))
         return value == properties.get(name)
 
-    wrong = [
-        f"{item.name} was changed at run time: remove the override with kafka-configs "
+    findings = [
+        f"{config.name} was changed at run time: remove the override with kafka-configs "
         "--delete-config"
-        for item in found
-        if item.source in frames.DYNAMIC
-        and _SECURITY.fullmatch(item.name)
-        and not is_as_in_file(item.name, item.value)
+        for config in configs
+        if config.source in frames.DYNAMIC
+        and _SECURITY.fullmatch(config.name)
+        and not is_as_in_file(config.name, config.value)
     ]
-    return Judgement(sorted(wrong), Observed(len(found), f"{len(found)} settings of the broker"))
+    return Judgement(
+        sorted(findings), Observed(len(configs), f"{len(configs)} settings of the broker")
+    )
 
 
 @check(
@@ -172,14 +183,16 @@ def settings(declared: Expected, seen: Seen) -> Judgement:
     "PCI 7.3.3", "164.312(a)(1)", "AC-3", "AC-6", where=lambda declared: declared.broker,
 )  # fmt: skip
 def acls(declared: Expected, seen: Seen) -> Judgement:
-    found = _told(declared, seen, 2, frames.acls)
-    wrong = {
-        f"an ACL on {item.name} allows all principals (User:*)"
-        for item in found
-        if item.principal == "User:*" and item.allows
+    broker_acls = _told(declared, seen, 2, frames.acls)
+    findings = {
+        f"an ACL on {acl.name} allows all principals (User:*)"
+        for acl in broker_acls
+        if acl.principal == "User:*" and acl.allows
     }
     # The broker's list is the observation, even when it is empty.
-    return Judgement(sorted(wrong), Observed(1, f"the broker lists {counted(len(found), 'ACL')}"))
+    return Judgement(
+        sorted(findings), Observed(1, f"the broker lists {counted(len(broker_acls), 'ACL')}")
+    )
 
 
 @check(
@@ -192,17 +205,17 @@ def acls(declared: Expected, seen: Seen) -> Judgement:
 def nodes(declared: Expected, seen: Seen) -> Judgement:
     broker = _broker(declared)
     assert broker.zookeeper is not None
-    found = _said(seen, "zookeeper", broker.zookeeper)
-    if not found["acls"]:
+    response = _said(seen, "zookeeper", broker.zookeeper)
+    if not response["acls"]:
         raise CouldNotLook(
             f"ZooKeeper has no Kafka znodes under {broker.chroot}: check the chroot in the "
             "broker's zookeeper.connect, and that a broker has started"
         )
-    wrong = []
-    for path, granted in found["acls"].items():
-        for permissions, scheme, who in granted:
-            is_read = (scheme, who, permissions) == ("world", "anyone", READ)
-            if not is_read and (scheme, who) != ("x509", broker.owner):
-                wrong.append(f"{path} can be changed by {scheme}:{who}")
-    count = f"{len(found['acls'])} znodes owned by {broker.owner}"
-    return Judgement(wrong, f"{count}{'; more were not checked' if found['more'] else ''}")
+    findings = []
+    for path, granted in response["acls"].items():
+        for permissions, scheme, identity in granted:
+            is_read = (scheme, identity, permissions) == ("world", "anyone", READ)
+            if not is_read and (scheme, identity) != ("x509", broker.owner):
+                findings.append(f"{path} can be changed by {scheme}:{identity}")
+    count = f"{len(response['acls'])} znodes owned by {broker.owner}"
+    return Judgement(findings, f"{count}{'; more were not checked' if response['more'] else ''}")

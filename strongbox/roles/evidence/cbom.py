@@ -1,6 +1,6 @@
-"""Writes the inventory as a CycloneDX 1.6 cryptography bill of materials (CBOM). Pure.
+"""Renders the cryptographic inventory as a CycloneDX 1.6 bill of materials (CBOM). Pure.
 
-What CycloneDX has no field for is in properties whose names begin with ``strongbox:``.
+Data for which CycloneDX has no field goes into properties whose names begin with ``strongbox:``.
 """
 
 from __future__ import annotations
@@ -25,7 +25,10 @@ _PROPERTIES = {
 
 
 def as_cbom(inventory: Inventory, cluster: str, time: datetime.datetime, version: str) -> str:
-    """:param version: of strongbox."""
+    """Return the cryptographic inventory as CycloneDX JSON.
+
+    :param version: the version of strongbox.
+    """
     components = _Components(inventory)
     for entry in inventory.entries:
         components.add(entry.asset, entry.location)
@@ -58,7 +61,9 @@ def as_cbom(inventory: Inventory, cluster: str, time: datetime.datetime, version
 
 
 class _Components:
-    """An asset that is in several places is one component with several occurrences."""
+    """Collects CBOM components. An asset in several locations is one component with several
+    occurrences.
+    """
 
     def __init__(self, inventory: Inventory) -> None:
         self._periods = inventory.periods
@@ -82,7 +87,10 @@ class _Components:
             evidence["occurrences"].append(occurrence)
 
     def _put(self, ref: str, name: str, asset_type: str, details: Json, **own: object) -> str:
-        """:param own: properties for which CycloneDX has no field."""
+        """Add a component unless `ref` already exists, and return `ref`.
+
+        :param own: properties for which CycloneDX has no field.
+        """
         properties = [
             {"name": f"strongbox:{key.replace('_', '-')}", "value": str(value)}
             for key, value in _filled(own).items()

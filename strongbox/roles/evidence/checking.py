@@ -1,4 +1,4 @@
-"""What checks are made of, whether a host answers for itself or others for its ports. Pure."""
+"""The `check` decorator and the helpers that host checks and port checks share. Pure."""
 
 from __future__ import annotations
 
@@ -8,12 +8,12 @@ from typing import Any, NamedTuple
 from strongbox.roles.evidence.model import Check, CouldNotLook, Expected, Judgement
 
 Seen = Mapping[str, Any]
-#: Of what is declared of a host, and what was seen of it.
+#: Evaluates a check from a host's declared state and its observed state.
 Judge = Callable[[Expected, Any], Judgement]
 
 
 class HostCheck(NamedTuple):
-    """``where`` is true of a host that has a declaration for it."""
+    """A check, the function that evaluates it, and a predicate for the hosts that it applies to."""
 
     check: Check
     judge: Judge
@@ -23,21 +23,26 @@ class HostCheck(NamedTuple):
 def check(
     id: str, claim: str, *serves: str, where: Callable[[Expected], object] = lambda _: True
 ) -> Callable[[Judge], HostCheck]:
-    """Makes a check of the function that judges it."""
+    """Return a decorator that turns a check function into a `HostCheck`.
+
+    :param claim: the statement that is true when the check passes.
+    :param serves: codes of the compliance requirements for which the check is evidence.
+    :param where: selects the hosts that the check applies to.
+    """
     return lambda judge: HostCheck(Check(id, claim, serves), judge, where)
 
 
 def made_in(*modules: Mapping[str, object]) -> tuple[HostCheck, ...]:
-    """The checks among their names, in the order of the report."""
+    """Return the checks in the given module namespaces, in the order of their definition."""
     return tuple(
         item for names in modules for item in names.values() if isinstance(item, HostCheck)
     )
 
 
 def read(value: Any) -> Any:
-    """What a probe put there.
+    """Return one value of a probe's result.
 
-    :raises CouldNotLook: when it could not be read.
+    :raises CouldNotLook: if the probe reported an error in its place.
     """
     if isinstance(value, dict) and "error" in value:
         raise CouldNotLook(str(value["error"]))
@@ -45,6 +50,10 @@ def read(value: Any) -> Any:
 
 
 def several(paths: Sequence[str], count: int = 0, shown: int = 5) -> str:
+    """Join the first `shown` paths with commas, and add "and N more" for the rest.
+
+    :param count: the total number, if `paths` is already truncated.
+    """
     count = count or len(paths)
-    words = ", ".join(paths[:shown])
-    return f"{words} and {count - shown} more" if count > shown else words
+    listed = ", ".join(paths[:shown])
+    return f"{listed} and {count - shown} more" if count > shown else listed

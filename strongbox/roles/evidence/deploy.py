@@ -1,4 +1,4 @@
-"""The verification: every host looks at itself and asks the others, then all of it is judged."""
+"""Runs a verification: probes each host and its peers' ports, then evaluates and reports."""
 
 from __future__ import annotations
 
@@ -37,10 +37,12 @@ Hosts = Mapping[str, Expected]
 
 
 def verify(cluster: str, hosts: Hosts, unreachable: Mapping[str, str], folder: str) -> None:
-    """Called by every host that can be looked at. Prints and writes the report once, and leaves the
-    run's exit code in ``state.strongbox_verdict``. With ``--limit`` it is about those hosts only.
+    """Verify the cluster, and print and store the report once. Call on every reachable host.
 
-    :param unreachable: why other hosts cannot be looked at, by name.
+    The run's exit code is left in ``state.strongbox_verdict``. With ``--limit`` the report covers
+    only the selected hosts.
+
+    :param unreachable: the reason why each other host cannot be inspected, by host name.
     """
     left_out = [name for name in sorted(hosts) if not in_run(name)]
     hosts = {name: item for name, item in hosts.items() if name not in left_out}
@@ -50,15 +52,19 @@ def verify(cluster: str, hosts: Hosts, unreachable: Mapping[str, str], folder: s
 
 
 def prove(cluster: str, hosts: Hosts, brokers: Mapping[str, Crashing], folder: str) -> None:
-    """Called by every host: `roles.evidence.proof`, then a verification with both in one report."""
+    """Run the tests of `roles.evidence.proof`, then a verification, and write one report for both.
+
+    Call on every host.
+    """
 
     def run() -> str:
         try:
-            proven = proof.prove(hosts, brokers)
+            crash_answers = proof.prove(hosts, brokers)
         except CouldNotLook as error:
-            # Kept, or the next host would begin anew.
+            # Returned so that `once` caches it. Otherwise the next host would start the tests
+            # again.
             return str(error)
-        _conclude(cluster, hosts, {}, folder, proven=proven)
+        _conclude(cluster, hosts, {}, folder, proven=crash_answers)
         return ""
 
     if problem := once("proof", run):
@@ -73,66 +79,74 @@ def _conclude(
     left_out: Sequence[str] = (),
     proven: Sequence[Answer] = (),
 ) -> None:
-    looked = {name: _looked(name, hosts, unreachable) for name in sorted(hosts)}
+    """Evaluate all checks, store and print the report, and write each host's metrics.
+
+    :param proven: results of the crash tests, to include in the report.
+    """
+    observations = {name: _looked(name, hosts, unreachable) for name in sorted(hosts)}
     now = datetime.datetime.now(datetime.UTC)
-    answers = [*judge.judge(hosts, looked, now), *proven]
-    listed = first_listed(Path(folder) / cluster)
-    report = Report.of(cluster, hosts, looked, answers, now, left_out, listed)
+    answers = [*judge.judge(hosts, observations, now), *proven]
+    first_listed_days = first_listed(Path(folder) / cluster)
+    report = Report.of(cluster, hosts, observations, answers, now, left_out, first_listed_days)
     try:
-        kept = write(report, folder)
+        report_dir = write(report, folder)
     finally:
-        # Told even when it cannot be kept.
+        # Print the report even if it cannot be stored.
         if options().json:
             print(report.as_json())
         else:
-            sys.stderr.flush()  # wipes a line that tells how far the run is
-            # Wide enough for every row where nobody looks at a terminal.
+            sys.stderr.flush()  # erases the progress line
+            # Without a terminal, use a width that fits every row.
             console = Console(highlight=False, width=None if sys.stdout.isatty() else 160)
             show(report, console, every=state.print_noop_info)
-    logger.info(f"--> Report: {kept}/report.html")
+    logger.info(f"--> Report: {report_dir}/report.html")
     run: Any = state
     run.strongbox_verdict = report.verdict
-    for name, item in hosts.items():
-        if item.metrics and name not in unreachable and not options().dry:
-            own = [answer for answer in answers if answer.host == name]
-            _tell(item, own, looked[name].assets, now)
+    for name, declared in hosts.items():
+        if declared.metrics and name not in unreachable and not options().dry:
+            host_answers = [answer for answer in answers if answer.host == name]
+            _tell(declared, host_answers, observations[name].assets, now)
 
 
 def _tell(
     declared: Expected, answers: Sequence[Answer], keys: Listing, now: datetime.datetime
 ) -> None:
-    """Leaves on a host what Prometheus is to know: all that a verification writes there."""
-    found = {
+    """Write a host's results to its Prometheus metrics file, the only write of a verification."""
+    metrics = {
         "timestamp_seconds": int(now.timestamp()),
         "findings": sum(item.outcome is Outcome.FINDING for item in answers),
         "unknown": sum(item.outcome is Outcome.UNKNOWN for item in answers),
         "passed": sum(item.outcome is Outcome.HOLDS for item in answers),
         "switched_off": len({item.check for item in answers if item.outcome is Outcome.OFF}),
     }
-    text = "".join(f"strongbox_verification_{name} {value}\n" for name, value in found.items())
+    text = "".join(f"strongbox_verification_{name} {value}\n" for name, value in metrics.items())
     text += due_metrics(keys.assets, declared.cryptoperiods)
     path = f"{declared.metrics}/verified.prom"
     command = write_command(ManagedFile(path, text.encode(), declared.user, declared.user, "640"))
-    with suppress(OSError, SSHException):  # a host that is lost by now, whose alert comes anyway
+    with suppress(OSError, SSHException):  # a host lost by now raises an alert anyway
         inventory.get_host(declared.name).run_shell_command(
             command, _sudo=True, **command.connector_arguments
         )
 
 
 def _looked(name: str, hosts: Hosts, unreachable: Mapping[str, str]) -> Looked:
-    """Read once in a run; the others wait while a host is at it."""
+    """Return a host's probe results, collected once per run. Concurrent callers wait for
+    the first.
+    """
     if name in unreachable:
         return Looked(problem=unreachable[name])
     return once(f"evidence of {name}", lambda: _look(name, hosts))
 
 
 def _look(name: str, hosts: Hosts) -> Looked:
+    """Run all probes and role checks on a host. A failure is recorded in the result's `problem`."""
     declared = hosts[name]
     targets = judge.targets(hosts, name)
     try:
-        said = _probe(name, "look", question(declared))
+        response = _probe(name, "look", question(declared))
     except CouldNotLook as error:
-        # Without Python it would answer roles with what a plan goes by, and that is no evidence.
+        # On a host without Python the roles' probes return defaults meant for planning, which are
+        # no evidence.
         return Looked(problem=str(error))
     answers = [
         answer
@@ -141,24 +155,25 @@ def _look(name: str, hosts: Hosts) -> Looked:
     ]
     assets = declared.assets() + _port_assets(declared)
     try:
-        seen = dict(understood("look", said))
-        seen["paths"] = _paths(name, [item.path for item in declared.managed])
+        host_state = dict(understood("look", response))
+        host_state["paths"] = _paths(name, [item.path for item in declared.managed])
         wire = understood("ask", _probe(name, "ask", ports(declared, targets)), len(targets))
-        return Looked(seen, wire, answers, assets=assets)
+        return Looked(host_state, wire, answers, assets=assets)
     except CouldNotLook as error:
         return Looked(answers=answers, problem=str(error), assets=assets)
 
 
 def _port_assets(declared: Expected) -> Listing:
+    """Return the inventory entries for the TLS versions and cipher suites of the host's ports."""
     try:
-        said = _probe(declared.name, "suites", port_assets.question(declared))
+        response = _probe(declared.name, "suites", port_assets.question(declared))
     except CouldNotLook as error:
-        said = {"error": str(error)}
-    return port_assets.port_assets(declared, said)
+        response = {"error": str(error)}
+    return port_assets.port_assets(declared, response)
 
 
 def _paths(name: str, paths: Sequence[str]) -> Mapping[str, Any]:
-    """What lies there, or an ``error`` as `probes/look.py` has it."""
+    """Return the state of each path on a host, or an ``error`` entry as `probes/look.py` does."""
     try:
         return observed(paths, name=name)
     except PyinfraError as error:
@@ -166,17 +181,21 @@ def _paths(name: str, paths: Sequence[str]) -> Mapping[str, Any]:
 
 
 def _probe(name: str, program: str, asked: Mapping[str, Any]) -> Mapping[str, Any]:
-    # A host that fails here is a line in the report, not the end of the run.
-    said = inventory.get_host(name).get_fact(
+    """Run a program of ``probes/`` on a host with `asked` as its input, and return its response.
+
+    :raises CouldNotLook: if the connection is lost or the program fails.
+    """
+    # A host that fails here gets a line in the report and does not end the run.
+    reply = inventory.get_host(name).get_fact(
         Probe, program=program, _stdin=json.dumps(asked), _ignore_errors=True
     )
-    if said is None:
+    if reply is None:
         raise CouldNotLook(
             "the connection to the host was lost: check SSH access to it, then run again"
         )
-    if "error" in said:
+    if "error" in reply:
         raise CouldNotLook(
-            f"the Python probe failed on the host: {said['error']}; check that python3 runs there "
+            f"the Python probe failed on the host: {reply['error']}; check that python3 runs there "
             "as root, then run again"
         )
-    return dict(said)
+    return dict(reply)

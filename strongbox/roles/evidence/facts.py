@@ -1,4 +1,4 @@
-"""What a host tells a verification: one remote command for itself, one for the others' ports."""
+"""Builds the input of the verification's probes, runs them and validates their responses."""
 
 from __future__ import annotations
 
@@ -27,13 +27,13 @@ _AS_DECLARED = (
 
 
 class _Seen(TypedDict):
-    """What a report needs of `probes/look.py`; the checks say themselves what they lack."""
+    """The part of the response of `probes/look.py` that a report needs. Checks handle the rest."""
 
     versions: dict[str, str]
 
 
 class _Asked(TypedDict):
-    """The same of `probes/ask.py`."""
+    """The part of the response of `probes/ask.py` that a report needs."""
 
     answers: list[dict[str, Any]]
 
@@ -42,10 +42,10 @@ _SAID: dict[str, TypeAdapter[Any]] = {"look": TypeAdapter(_Seen), "ask": TypeAda
 
 
 def understood(program: str, said: Mapping[str, Any], answers: int = 0) -> Mapping[str, Any]:
-    """What a program of ``probes/`` said, if it can be that: a host can say anything.
+    """Return a probe's response after validating its structure, since hosts are not trusted.
 
-    :param answers: how many ports ``ask`` was to ask.
-    :raises CouldNotLook: when it cannot.
+    :param answers: the number of ports that the port scan must report on.
+    :raises CouldNotLook: if the response is invalid.
     """
     try:
         _SAID[program].validate_python(said, strict=True)
@@ -65,7 +65,7 @@ def understood(program: str, said: Mapping[str, Any], answers: int = 0) -> Mappi
 
 
 def question(declared: Expected) -> dict[str, Any]:
-    """What `probes/look.py` is asked."""
+    """Return the input for `probes/look.py`: the unit, paths and services to inspect on a host."""
     user = declared.user
     service = {"users": [user], "groups": [user], "closed": 0o077}
     return {
@@ -73,7 +73,7 @@ def question(declared: Expected) -> dict[str, Any]:
         "paths": [item.path for item in declared.managed],
         "kafka": broker_checks.talks(declared),
         "zookeeper": broker_checks.zookeeper(declared),
-        # What the service writes to is its own, as `roles.hardening` has it.
+        # Folders that the service writes to must belong to it alone, as in `roles.hardening`.
         "trees": {
             **{
                 root: {"users": ["root", user], "groups": ["root", user], "closed": 0o007}
@@ -84,7 +84,7 @@ def question(declared: Expected) -> dict[str, Any]:
                 for item in declared.managed
                 if isinstance(item, ManagedDirectory) and item.owner == user
             },
-            # What the process prints goes through a pipe there.
+            # This folder holds the pipe for the process's output.
             f"/run/strongbox-{declared.unit}": {**service, "pipes": True},
             "/etc/strongbox": {"users": ["root"], "groups": ["root", user], "closed": 0o022},
             SOFTWARE: {"users": ["root"], "groups": ["root"], "closed": 0o022},
@@ -94,7 +94,7 @@ def question(declared: Expected) -> dict[str, Any]:
 
 
 def ports(declared: Expected, targets: Sequence[Target]) -> dict[str, Any]:
-    """What `probes/ask.py` is asked."""
+    """Return the input for `probes/ask.py`: the host's keystores and the ports to scan."""
     return {
         "identities": {name: asdict(item) for name, item in declared.identities.items()},
         "targets": [asdict(item) for item in targets],
@@ -102,22 +102,23 @@ def ports(declared: Expected, targets: Sequence[Target]) -> dict[str, Any]:
 
 
 class Probe(Fact[Mapping[str, Any]]):
-    """What a program of ``probes/`` prints; it changes nothing on the host.
+    """A pyinfra fact that runs a read-only program of ``probes/`` and parses its JSON output.
 
-    Its question is the fact's `_stdin`: of many hosts it is too long for a command.
+    The program's input is passed as `_stdin`, because with many hosts it is too long for a command
+    line.
     """
 
     @override
     def command(self, program: str) -> StringCommand:
         text = programs.program(_PROBES / f"{program}.py")
-        # Whatever goes wrong there is an answer too.
+        # Capture stderr too, so that a failure becomes the response.
         return StringCommand("python3 -I -c", QuoteString(text), "2>&1; echo", END)
 
     def read(self, lines: list[str]) -> Mapping[str, Any] | None:
         if not lines:
             return None
         try:
-            said = json.loads(lines[-1])
+            response = json.loads(lines[-1])
         except ValueError:
-            said = None
-        return said if isinstance(said, dict) else {"error": lines[-1][:300]}
+            response = None
+        return response if isinstance(response, dict) else {"error": lines[-1][:300]}

@@ -1,4 +1,4 @@
-"""What is judged of files, folders and what they lie on. Pure."""
+"""Checks of the content, ownership, permissions and encryption of a host's files. Pure."""
 
 from __future__ import annotations
 
@@ -14,7 +14,9 @@ Managed = ManagedDirectory | ManagedFile
 
 
 def _managed(declared: Expected, seen: Seen) -> Iterator[tuple[Managed, PathState]]:
-    """Declared paths with what lies there, without those of another kind or absent ones."""
+    """Yield each declared path with its observed state, unless it is absent or of another file
+    type.
+    """
     for item in declared.managed:
         state = read(seen["paths"])[item.path]
         if state.kind is _kind(item):
@@ -22,6 +24,9 @@ def _managed(declared: Expected, seen: Seen) -> Iterator[tuple[Managed, PathStat
 
 
 def _present(declared: Expected, seen: Seen, how: str = "") -> Observed:
+    """Return the number of declared paths that exist, as evidence. `how` is appended to
+    the text.
+    """
     count = len([*_managed(declared, seen)])
     return Observed(count, f"{count} files and folders{how}")
 
@@ -35,16 +40,16 @@ def _kind(item: Managed) -> Kind:
     "PCI 11.5.2", "CM-6", "SI-7",
 )  # fmt: skip
 def content(declared: Expected, seen: Seen) -> Judgement:
-    wrong = []
+    findings = []
     for item in declared.managed:
         state = read(seen["paths"])[item.path]
         if state.kind is Kind.ABSENT:
-            wrong.append(f"{item.path} is missing")
+            findings.append(f"{item.path} is missing")
         elif state.kind is not _kind(item):
-            wrong.append(f"{item.path} is a {state.kind.value}")
+            findings.append(f"{item.path} is a {state.kind.value}")
         elif isinstance(item, ManagedFile) and state.sha256 != item.sha256:
-            wrong.append(f"{item.path} differs from the declared content")
-    return Judgement(wrong, _present(declared, seen, ", files compared by SHA-256"))
+            findings.append(f"{item.path} differs from the declared content")
+    return Judgement(findings, _present(declared, seen, ", files compared by SHA-256"))
 
 
 @check(
@@ -52,12 +57,12 @@ def content(declared: Expected, seen: Seen) -> Judgement:
     "PCI 7.2.5", "AC-3", "AC-6",
 )  # fmt: skip
 def owner(declared: Expected, seen: Seen) -> Judgement:
-    wrong = [
+    findings = [
         f"{item.path} belongs to {state.owner}:{state.group}, not {item.owner}:{item.group}"
         for item, state in _managed(declared, seen)
         if (state.owner, state.group) != (item.owner, item.group)
     ]
-    return Judgement(wrong, _present(declared, seen))
+    return Judgement(findings, _present(declared, seen))
 
 
 @check(
@@ -65,29 +70,37 @@ def owner(declared: Expected, seen: Seen) -> Judgement:
     "PCI 7.2.5", "AC-3", "AC-6",
 )  # fmt: skip
 def mode(declared: Expected, seen: Seen) -> Judgement:
-    wrong = [
+    findings = [
         f"{item.path} has mode {state.mode}, not {item.mode}"
         for item, state in _managed(declared, seen)
         if state.mode != item.mode
     ]
-    return Judgement(wrong, _present(declared, seen))
+    return Judgement(findings, _present(declared, seen))
 
 
 def _odd(kind: str, words: str) -> Judge:
-    def judge(declared: Expected, seen: Seen) -> Judgement:
-        wrong, count = [], 0
-        trees = {tree: item for tree, item in seen["below"].items() if tree != SOFTWARE}
-        for found in trees.values():
-            count += read(found)["count"]
-            odd = found["odd"].get(kind)
-            if odd:
-                wrong.append(f"{words}: {several(odd['paths'], odd['count'])}")
-        searched = tuple(f"{tree}/" for tree in trees)
-        missing = [f"{it}: not found" for it in declared.roots if not f"{it}/".startswith(searched)]
-        where = f"{count} files and folders below {', '.join(trees)}"
-        return Judgement(wrong, Observed(count, where), missing)
+    """Return a check function that reports one kind of anomaly in the service's folders.
 
-    return judge
+    :param kind: the anomaly as `probes/look.py` names it, such as ``link`` or ``setid``.
+    :param words: the text of the finding.
+    """
+
+    def check_anomaly(declared: Expected, seen: Seen) -> Judgement:
+        findings, count = [], 0
+        trees = {tree: item for tree, item in seen["below"].items() if tree != SOFTWARE}
+        for scan in trees.values():
+            count += read(scan)["count"]
+            anomalies = scan["odd"].get(kind)
+            if anomalies:
+                findings.append(f"{words}: {several(anomalies['paths'], anomalies['count'])}")
+        searched = tuple(f"{tree}/" for tree in trees)
+        missing = [
+            f"{root}: not found" for root in declared.roots if not f"{root}/".startswith(searched)
+        ]
+        where = f"{count} files and folders below {', '.join(trees)}"
+        return Judgement(findings, Observed(count, where), missing)
+
+    return check_anomaly
 
 
 private = check(
@@ -119,9 +132,9 @@ dumps = check(
 )  # fmt: skip
 def acl(declared: Expected, seen: Seen) -> Judgement:
     managed = [item.path for item, state in _managed(declared, seen) if state.acl]
-    judged = _odd("acl", "has a POSIX ACL")(declared, seen)
-    also = [f"has a POSIX ACL: {several(managed)}"] if managed else []
-    return Judgement([*judged.wrong, *also], judged.seen, judged.unclear)
+    tree_result = _odd("acl", "has a POSIX ACL")(declared, seen)
+    managed_findings = [f"has a POSIX ACL: {several(managed)}"] if managed else []
+    return Judgement([*tree_result.wrong, *managed_findings], tree_result.seen, tree_result.unclear)
 
 
 @check(
@@ -134,26 +147,28 @@ def software(declared: Expected, seen: Seen) -> Judgement:
         raise CouldNotLook(
             f"{SOFTWARE}: not found: run deploys/site.py, which installs the software"
         )
-    odd = read(seen["below"][SOFTWARE])["odd"]
-    wrong = [
-        f"{words}: {several(odd[kind]['paths'], odd[kind]['count'])}"
-        for kind, words in (
+    anomalies = read(seen["below"][SOFTWARE])["odd"]
+    findings = [
+        f"{description}: {several(anomalies[kind]['paths'], anomalies[kind]['count'])}"
+        for kind, description in (
             ("open", "writable by other users"),
             ("foreign", "owned by another user or group"),
             ("acl", "has a POSIX ACL"),
         )
-        if kind in odd
+        if kind in anomalies
     ]
-    found = {folder: read(state) for folder, state in read(seen["installed"]).items()}
-    wrong += [
+    installations = {folder: read(state) for folder, state in read(seen["installed"]).items()}
+    findings += [
         f"changed since installation: {several(state['changed'])}"
-        for state in found.values()
+        for state in installations.values()
         if state["changed"]
     ]
-    unknown = [folder for folder, state in found.items() if not state["recorded"]]
-    if unknown and not wrong:
-        raise CouldNotLook(f"{several(unknown)}: no software manifest yet: run deploys/site.py")
-    return Judgement(wrong, Observed(len(found), f"every file of {several(list(found))}"))
+    unrecorded = [folder for folder, state in installations.items() if not state["recorded"]]
+    if unrecorded and not findings:
+        raise CouldNotLook(f"{several(unrecorded)}: no software manifest yet: run deploys/site.py")
+    return Judgement(
+        findings, Observed(len(installations), f"every file of {several(list(installations))}")
+    )
 
 
 @check(
@@ -163,7 +178,11 @@ def software(declared: Expected, seen: Seen) -> Judgement:
     where=lambda declared: declared.guard,
 )  # fmt: skip
 def encrypted(declared: Expected, seen: Seen) -> Judgement:
-    found = read(seen["guard"])
-    said = found["said"].removeprefix("strongbox guard: ")
-    wrong = [said or f"the start guard exited with {found['status']}"] if found["status"] else []
-    return Judgement(wrong, f"the devices below {', '.join(declared.folders)}")
+    guard_result = read(seen["guard"])
+    message = guard_result["said"].removeprefix("strongbox guard: ")
+    findings = (
+        [message or f"the start guard exited with {guard_result['status']}"]
+        if guard_result["status"]
+        else []
+    )
+    return Judgement(findings, f"the devices below {', '.join(declared.folders)}")

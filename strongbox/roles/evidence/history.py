@@ -1,4 +1,4 @@
-"""What reports tell together: since when each claim holds, what failed, and for how long. Pure."""
+"""Combines stored reports into a history: since when each check passes, and its failures. Pure."""
 
 from __future__ import annotations
 
@@ -22,16 +22,16 @@ _DAY = datetime.timedelta(days=1)
 
 @dataclass
 class Failure:
-    """A claim that did not hold for a while.
+    """A period during which a check failed.
 
-    :param found: by the first report that says so.
-    :param held: when it was last seen to hold before; None when it never was.
-    :param mended: when it was seen to hold again on each of these hosts, or they had left the
-        cluster; None while it was not.
-    :param words: what was found, with the hosts.
-    :param off: by host, the settings that were in force when it was last found there.
-    :param exempted_by: newer settings that switch off a part of the check. The rest passed, so it
-        has ended, but nothing shows that it was fixed.
+    :param found: the time of the first report with the failure.
+    :param held: when the check last passed before that; None if it never did.
+    :param mended: when the check had passed again on all failing hosts, or they had left the
+        cluster; None while the failure is open.
+    :param words: the text of each finding, with its hosts.
+    :param off: by host, the settings that were in force when the check last failed there.
+    :param exempted_by: newer settings that switch off a part of the check. The rest passed, so the
+        failure has ended, but nothing shows that it was fixed.
     """
 
     id: str
@@ -49,7 +49,7 @@ class Failure:
 
     @property
     def state(self) -> str:
-        """The words before its duration."""
+        """The label that precedes the failure's duration, such as "fixed after"."""
         ended = "exempted after" if self.exempted_by else "fixed after"
         return ended if self.mended else "not fixed for"
 
@@ -58,16 +58,18 @@ class Failure:
         return sorted({host for hosts in self.words.values() for host in hosts})
 
     def lasted(self, until: datetime.datetime) -> datetime.timedelta:
+        """Return the failure's duration, counted up to `until` if it is still open."""
         return (self.mended or until) - self.found
 
 
 @dataclass
 class Course:
-    """A claim over time.
+    """The outcomes and failures of one check across all reports.
 
-    :param seen: what each report that has it says of it.
-    :param since: from when on it held whenever it could be told; None while it does not.
-    :param settings: that switched it off in the last report that has it.
+    :param seen: the time and outcome from each report that has the check.
+    :param since: since when the check has passed, ignoring unknown outcomes; None while it fails or
+        is switched off.
+    :param settings: the settings that switched the check off in the last report that has it.
     """
 
     id: str
@@ -83,12 +85,12 @@ class Course:
 
     @property
     def checked(self) -> datetime.datetime:
-        """When it was last looked at: not all reports have all claims."""
+        """The time of the last report that has this check. Not every report has every check."""
         return self.seen[-1][0]
 
     @property
     def untold(self) -> int:
-        """How many reports could not tell since it holds."""
+        """The number of reports with an unknown outcome since the check began to pass."""
         return sum(
             outcome is Outcome.UNKNOWN
             for at, outcome in self.seen
@@ -98,9 +100,9 @@ class Course:
 
 @dataclass(frozen=True)
 class Commit:
-    """One that changed a setting's line. The line is not told: others may stand in it.
+    """A Git commit that changed a setting's line. The line is omitted: it may hold other settings.
 
-    :param did: ``declared``, ``changed`` or ``withdrew`` it.
+    :param did: what the commit did to the setting: ``declared``, ``changed`` or ``withdrew``.
     """
 
     id: str
@@ -112,10 +114,10 @@ class Commit:
 
 @dataclass
 class Choice:
-    """A weaker choice, from the first to the last report in a row that names it.
+    """A weaker setting and the period of consecutive reports that list it.
 
-    :param text: the setting with its value, and what it means.
-    :param ended: the first report without it.
+    :param text: the setting with its value and meaning.
+    :param ended: the time of the first report without the setting.
     """
 
     setting: str
@@ -128,15 +130,16 @@ class Choice:
 
 
 def _named(choice: str) -> str:
-    """What stays the same of a weaker choice while its value changes, or a number in it."""
+    """Return a key for a weaker setting's line that ignores its value and any numbers in it."""
     path, equals, _ = choice.partition(" = ")
     return path if equals else re.sub(r"\d+", "", choice)
 
 
 class Day(NamedTuple):
-    """
-    :param outcome: the worst of its reports; None without any.
-    :param folder: of its last report.
+    """The result of one calendar day's reports.
+
+    :param outcome: the worst outcome in the day's reports; None if there are none.
+    :param folder: the folder of the day's last report.
     """
 
     date: datetime.date
@@ -145,24 +148,30 @@ class Day(NamedTuple):
 
     @staticmethod
     def of(date: datetime.date, reports: Sequence[Kept]) -> Day:
-        seen = [item.outcome for report in reports for it in report.claims for item in it.answers]
-        seen = [outcome for outcome in seen if outcome is not Outcome.OFF]
+        outcomes = [
+            answer.outcome
+            for report in reports
+            for claim in report.claims
+            for answer in claim.answers
+        ]
+        outcomes = [outcome for outcome in outcomes if outcome is not Outcome.OFF]
         # Reports without answers, or of some hosts only, do not show that the cluster passed.
-        if not any(report.claims and not report.left_out for report in reports) or not seen:
-            seen.append(Outcome.UNKNOWN)
-        outcome = worst(seen) if reports else None
+        if not any(report.claims and not report.left_out for report in reports) or not outcomes:
+            outcomes.append(Outcome.UNKNOWN)
+        outcome = worst(outcomes) if reports else None
         return Day(date, outcome, reports[-1].folder if reports else "")
 
 
 @dataclass(frozen=True)
 class History:
-    """
-    :param reports: the oldest first, at least one.
-    :param unread: why others do not count, by their folders.
-    :param begins: the first day that it is about; the last is ``ends``.
-    :param commits: those that changed a weaker setting, by its name, the latest first.
-    :param uncommitted: why there are none, where that could not be told.
-    :param renamed: former key -> current one; a choice goes on when its setting changes its name.
+    """A cluster's stored reports, summarised over a range of days.
+
+    :param reports: at least one report, the oldest first.
+    :param unread: the reason why each invalid report was ignored, by folder name.
+    :param begins: the first day of the range; the last is ``ends``.
+    :param commits: the commits that changed each weaker setting, by its name, the latest first.
+    :param uncommitted: the reason, if the commits could not be read.
+    :param renamed: former setting name -> current name, so that a renamed setting keeps its period.
     """
 
     reports: Sequence[Kept]
@@ -179,28 +188,29 @@ class History:
 
     @property
     def newest(self) -> datetime.datetime:
+        """The time of the latest report."""
         return self.reports[-1].time
 
     def declared(self, choice: Choice) -> list[Commit]:
-        """By whom, as far as it was in force by then."""
-        found = self.commits.get(choice.setting, ())
-        return [item for item in found if choice.ended is None or item.time <= choice.ended]
+        """Return the commits that changed a weaker setting, up to the end of its period."""
+        commits = self.commits.get(choice.setting, ())
+        return [item for item in commits if choice.ended is None or item.time <= choice.ended]
 
     @cached_property
     def shown(self) -> list[Kept]:
-        """Those of the days that it is about."""
+        """The reports within the range of days."""
         return [item for item in self.reports if self.begins <= item.time.date() <= self.ends]
 
     @cached_property
     def courses(self) -> list[Course]:
-        """Those that do not hold first."""
+        """The history of each check, the worst outcome first."""
         found = _courses(self.reports)
         order = list(Outcome)
         return sorted(found, key=lambda item: (order.index(item.outcome), item.id))
 
     @cached_property
     def current(self) -> list[Course]:
-        """The checks that the cluster has now: those of the last complete report, or later ones."""
+        """The checks that the cluster has now: those in the last complete report or a later one."""
         complete = [report for report in self.reports if not report.left_out]
         since = (complete[-1] if complete else self.reports[0]).time
         return [course for course in self.courses if course.checked >= since]
@@ -211,46 +221,49 @@ class History:
 
     @property
     def is_unknown(self) -> bool:
-        """Whether the latest reports leave open if the cluster passes."""
+        """Whether any current check has an unknown outcome, or there is no current check."""
         return bool(self.count(Outcome.UNKNOWN)) or not self.current
 
     @property
     def first_day(self) -> datetime.date:
-        """Days before the first report are no gaps: the cluster may not have existed."""
+        """The first day of the range, but not before the first report: the cluster may be newer."""
         return max(self.begins, self.reports[0].time.date())
 
     @property
     def failures(self) -> list[Failure]:
-        """Of the days that it is about: those that are not mended first, then the latest."""
-        found = [
+        """The failures within the range of days: open ones first, then the most recent."""
+        in_range = [
             failure
             for course in self.courses
             for failure in course.failures
             if failure.mended is None or failure.mended.date() >= self.begins
         ]
-        found.sort(key=lambda item: item.found, reverse=True)
-        return sorted(found, key=lambda item: item.mended is not None)
+        in_range.sort(key=lambda item: item.found, reverse=True)
+        return sorted(in_range, key=lambda item: item.mended is not None)
 
     @property
     def open(self) -> list[Failure]:
+        """The failures that have not ended."""
         return [item for item in self.failures if item.mended is None]
 
     @property
     def exempted(self) -> int:
+        """The number of failures that ended by a setting's exemption and not by a fix."""
         return sum(item.is_exempted for item in self.failures)
 
     @cached_property
     def choices(self) -> list[Choice]:
-        found = [
+        """The weaker settings in use during the range of days, those still in use first."""
+        in_range = [
             item
             for item in _choices(self.reports, self.renamed)
             if item.ended is None or item.ended.date() >= self.begins
         ]
-        return sorted(found, key=lambda item: (item.ended is not None, item.setting))
+        return sorted(in_range, key=lambda item: (item.ended is not None, item.setting))
 
     @cached_property
     def days(self) -> list[Day]:
-        """All that it is about."""
+        """A summary of each day from `first_day` to ``ends``."""
         reports: dict[datetime.date, list[Kept]] = {}
         for report in self.shown:
             reports.setdefault(report.time.date(), []).append(report)
@@ -265,9 +278,10 @@ class History:
         return [[*days] for _, days in groupby(self.days, lambda day: day.date.replace(day=1))]
 
     def bar(self, course: Course) -> list[tuple[Outcome | None, float]]:
-        """Return a check's worst outcome on each day, as runs with their share of the period.
+        """Return a check's worst outcome per day, as runs of equal days with their share of the
+        period.
 
-        None stands for days on which it was not checked.
+        None stands for days on which the check was not run.
         """
         by_day: dict[datetime.date, list[Outcome]] = {}
         for time, outcome in course.seen:
@@ -277,12 +291,12 @@ class History:
 
     @property
     def untold(self) -> int:
-        """How many days have no report."""
+        """The number of days without a report."""
         return sum(day.outcome is None for day in self.days)
 
     @property
     def unknown_days(self) -> int:
-        """How many days have no finding, but unknown checks or only reports of some hosts."""
+        """The number of days without findings that have unknown checks or only partial reports."""
         return sum(day.outcome is Outcome.UNKNOWN for day in self.days)
 
     def as_json(self) -> str:
@@ -343,21 +357,21 @@ class History:
     def headline(self) -> str:
         count = len(self.failures)
         fixed = count - len(self.open) - self.exempted
-        mended = "all fixed" if fixed == count else f"{fixed} fixed"
-        words = [counted(count, "failure"), mended] if count else ["no findings"]
+        fixed_text = "all fixed" if fixed == count else f"{fixed} fixed"
+        parts = [counted(count, "failure"), fixed_text] if count else ["no findings"]
         if self.exempted:
-            words.append(f"{self.exempted} exempted by a setting")
+            parts.append(f"{self.exempted} exempted by a setting")
         if self.is_unknown:
-            words.append("latest result incomplete")
+            parts.append("latest result incomplete")
         if unverified := self.untold + self.unknown_days:
-            words.append(f"{unverified} of {counted(len(self.days), 'day')} not fully verified")
+            parts.append(f"{unverified} of {counted(len(self.days), 'day')} not fully verified")
         if self.first_day > self.begins:
-            words.append(f"no report before {self.first_day}")
+            parts.append(f"no report before {self.first_day}")
         if self.unread:
-            words.append(counted(len(self.unread), "invalid report"))
+            parts.append(counted(len(self.unread), "invalid report"))
         if self.choices:
-            words.append(counted(len(self.choices), "weaker setting"))
-        return ", ".join(words)
+            parts.append(counted(len(self.choices), "weaker setting"))
+        return ", ".join(parts)
 
     @property
     def style(self) -> str:
@@ -366,12 +380,14 @@ class History:
         return "bad" if self.open else "open" if gaps or self.exempted else "good"
 
     def as_html(self) -> str:
-        """One page. Beside its reports it leads to that of each day."""
+        """Render the history as one HTML page. Stored beside the reports, it links to
+        each day's.
+        """
         return page("history.html.j2", history=self, lasted=lasted)
 
 
 def lasted(time: datetime.timedelta) -> str:
-    """In the largest unit of which it has two."""
+    """Format a duration in the largest of days, hours and minutes that gives at least 2."""
     for name, seconds in (("day", 86400), ("hour", 3600), ("minute", 60)):
         if (count := time.total_seconds() / seconds) >= 2:
             return f"{count:.0f} {name}s"
@@ -384,25 +400,25 @@ def _text(at: datetime.datetime | None) -> str | None:
 
 def _courses(reports: Sequence[Kept]) -> Iterable[Course]:
     courses: dict[str, Course] = {}
-    failing: dict[str, set[str]] = {}  # hosts on which a claim has not been seen to hold again
+    failing: dict[str, set[str]] = {}  # by check ID: hosts on which it has not passed again
     for report in reports:
         for claim in report.checks:
             course = courses.setdefault(claim.id, Course(claim.id, claim.claim))
-            course.claim = claim.claim  # in the latest words
+            course.claim = claim.claim  # use the latest wording
             _went_on(course, report, claim, failing.setdefault(claim.id, set()))
         for id in failing.keys() - {claim.id for claim in report.checks}:
-            # A claim can go with its last host, such as those about ZooKeeper.
+            # A check can disappear with its last host, as the ZooKeeper checks do.
             if failing[id] and failing[id].isdisjoint((*report.hosts, *report.left_out)):
                 _went_on(courses[id], report, KeptClaim(id, courses[id].claim, ()), failing[id])
     return courses.values()
 
 
 def _went_on(course: Course, report: Kept, claim: KeptClaim, failing: set[str]) -> None:
-    """Adds what one report says of a claim.
+    """Add one report's results for a check to the check's history.
 
-    What could not be told, and a host that was left out, mend nothing.
+    An unknown outcome, or a host that the report left out, does not end a failure.
 
-    :param failing: hosts with a finding that is not mended; it is kept up to date.
+    :param failing: the hosts with an open finding. Updated in place.
     """
     by_host: dict[str, list[KeptAnswer]] = {}
     for answer in claim.answers:
@@ -414,8 +430,8 @@ def _went_on(course: Course, report: Kept, claim: KeptClaim, failing: set[str]) 
         if answer.remainder and answer.host in failing:
             failing.remove(answer.host)
             last = course.failures[-1]
-            known = {*last.off[answer.host], *last.exempted_by}
-            last.exempted_by += [line for line in answer.evidence if line not in known]
+            known_settings = {*last.off[answer.host], *last.exempted_by}
+            last.exempted_by += [line for line in answer.evidence if line not in known_settings]
     failing |= {host for host, outcome in outcomes.items() if outcome is Outcome.FINDING}
     outcome = Outcome.FINDING if failing else worst([*outcomes.values(), _best(course, report)])
     off = (answer for answer in claim.answers if answer.outcome is Outcome.OFF)
@@ -424,8 +440,10 @@ def _went_on(course: Course, report: Kept, claim: KeptClaim, failing: set[str]) 
     is_open = failure is not None and failure.mended is None
     if failing:
         if failure is None or not is_open:
-            held = [at for at, seen in course.seen if seen is Outcome.HOLDS]
-            failure = Failure(course.id, course.claim, report.time, held[-1] if held else None)
+            passed_at = [at for at, seen in course.seen if seen is Outcome.HOLDS]
+            failure = Failure(
+                course.id, course.claim, report.time, passed_at[-1] if passed_at else None
+            )
             course.failures.append(failure)
         for answer in claim.answers:
             for text in answer.evidence if answer.outcome is Outcome.FINDING else ():
@@ -446,7 +464,10 @@ def _went_on(course: Course, report: Kept, claim: KeptClaim, failing: set[str]) 
 
 
 def _in_force(report: Kept, host: str, answers: Sequence[KeptAnswer]) -> set[str]:
-    """Return settings as switched-off answers name them. Early releases list only weaker ones."""
+    """Return the settings that weaken a host or switch off its check, as ``name = value``.
+
+    Reports of early releases list only the weaker settings.
+    """
     weaker = report.weaker_by_setting.items()
     return {text.partition(": ")[0] for text, hosts in weaker if host in hosts} | {
         line for answer in answers if answer.outcome is Outcome.OFF for line in answer.evidence
@@ -454,9 +475,9 @@ def _in_force(report: Kept, host: str, answers: Sequence[KeptAnswer]) -> set[str
 
 
 def _best(course: Course, report: Kept) -> Outcome:
-    """Return the best outcome that a report can show for the whole cluster.
+    """Return the best outcome that a report can show for a check on the whole cluster.
 
-    One that leaves out hosts can only repeat what a complete one showed on the same day.
+    A report that leaves out hosts can only repeat what a complete one showed on the same day.
     """
     if not report.left_out:
         return Outcome.HOLDS
@@ -466,22 +487,23 @@ def _best(course: Course, report: Kept) -> Outcome:
 
 
 def _choices(reports: Sequence[Kept], renamed: Mapping[str, str]) -> list[Choice]:
-    found: list[Choice] = []
-    now: dict[str, Choice] = {}
+    """Return the period during which each weaker setting was listed in the reports."""
+    periods: list[Choice] = []
+    active: dict[str, Choice] = {}
     for report in reports:
-        named = {
+        listed = {
             respell(_named(text), renamed): (text, hosts)
             for text, hosts in report.weaker_by_setting.items()
         }
-        for name, (text, hosts) in named.items():
+        for name, (text, hosts) in listed.items():
             setting = setting_of(text)
-            if name not in now:
-                now[name] = Choice(setting, text, hosts, report.time)
-                found.append(now[name])
-            choice, why = now[name], report.accepted.get(setting, {})
+            if name not in active:
+                active[name] = Choice(setting, text, hosts, report.time)
+                periods.append(active[name])
+            choice, acceptance = active[name], report.accepted.get(setting, {})
             choice.setting, choice.text, choice.hosts = setting, text, hosts
-            choice.reason, choice.until = why.get("reason", ""), why.get("until", "")
-        for name in now.keys() - named.keys():
-            if not {*now[name].hosts} & {*report.left_out}:
-                now.pop(name).ended = report.time
-    return found
+            choice.reason, choice.until = acceptance.get("reason", ""), acceptance.get("until", "")
+        for name in active.keys() - listed.keys():
+            if not {*active[name].hosts} & {*report.left_out}:
+                active.pop(name).ended = report.time
+    return periods

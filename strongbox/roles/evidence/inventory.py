@@ -25,7 +25,10 @@ T = TypeVar("T")
 
 
 class Entry(NamedTuple):
-    """:param host: empty for an asset that is not on a host."""
+    """A cryptographic asset and its host.
+
+    :param host: empty for an asset that is not on a host.
+    """
 
     asset: Asset
     host: str
@@ -36,6 +39,8 @@ class Entry(NamedTuple):
 
 
 class KeyRow(NamedTuple):
+    """A row in the report's table of keys or of certificates."""
+
     name: str
     purpose: str
     place: str
@@ -48,6 +53,8 @@ class KeyRow(NamedTuple):
 
 
 class ProtocolRow(NamedTuple):
+    """A row in the report's table of protocols."""
+
     name: str
     purpose: str
     place: str
@@ -59,9 +66,11 @@ class ProtocolRow(NamedTuple):
 
 @dataclass(frozen=True)
 class Inventory:
-    """
-    :param gaps: what could not be listed, with the hosts.
-    :param first_listed: includes keys that are gone, so that one that returns is not new.
+    """The keys, certificates and protocols of a cluster on one day.
+
+    :param gaps: each reason why assets could not be listed, with the affected hosts.
+    :param first_listed: the day on which a report first listed each key. Keys that are gone stay in
+        it, so that a key that returns does not count as new.
     """
 
     today: datetime.date = datetime.date.min
@@ -78,8 +87,9 @@ class Inventory:
         today: datetime.date,
         clean: Callable[[str], str],
     ) -> Inventory:
-        """
-        :param listings: by host.
+        """Merge the hosts' asset listings into one inventory.
+
+        :param listings: by host name.
         :param clean: escapes text that came from a host.
         """
         entries: dict[Entry, None] = {}
@@ -98,21 +108,26 @@ class Inventory:
 
     @property
     def ignored_dates(self) -> list[str]:
-        """Return a line for each declared date without effect. A gap could hide the key of any."""
+        """A warning for each declared key date that has no effect.
+
+        Empty if the inventory has gaps, as a gap could hide the key that a date belongs to.
+        """
         if self.gaps:
             return []
         lines = []
         for key_id in self.periods.dates:
-            keys = [it for it, _ in self.entries if isinstance(it, Key) and it.id == key_id]
+            keys = [
+                asset for asset, _ in self.entries if isinstance(asset, Key) and asset.id == key_id
+            ]
             if not keys:
-                why = "matches no key: correct the ID, or remove the entry"
+                problem = "matches no key: correct the ID, or remove the entry"
             elif all(key.created for key in keys):
-                why = "has a recorded date: remove the entry"
+                problem = "has a recorded date: remove the entry"
             elif all(key.created or key.date_error for key in keys):
-                why = "takes its date from its key service: remove the entry"
+                problem = "takes its date from its key service: remove the entry"
             else:
                 continue
-            lines.append(f"{DATES_SETTING}: {key_id} {why}")
+            lines.append(f"{DATES_SETTING}: {key_id} {problem}")
         return lines
 
     def key_rows(self, certificates: bool) -> dict[KeyRow, list[str]]:
@@ -125,16 +140,16 @@ class Inventory:
 
     def _key_row(self, key: Key) -> KeyRow:
         last_day = self.periods.last_day(key)
-        ends = [f"cryptoperiod until {last_day}"] if last_day else []
+        deadlines = [f"cryptoperiod until {last_day}"] if last_day else []
         algorithm = key.algorithm.name
         if isinstance(key, Certificate):
-            ends.append(f"expires {key.not_after:%Y-%m-%d}")
+            deadlines.append(f"expires {key.not_after:%Y-%m-%d}")
             algorithm += f", signed with {key.signature.name}"
         elif key.bits:
             algorithm += f", {key.bits}-bit key"
         return KeyRow(
             key.name, key.purpose, key.place, algorithm, key.protection, self._age(key),
-            ", ".join(ends), bool(last_day and last_day < self.today), _source(key),
+            ", ".join(deadlines), bool(last_day and last_day < self.today), _source(key),
         )  # fmt: skip
 
     def _age(self, key: Key) -> str:
@@ -161,11 +176,11 @@ class Inventory:
 
     @property
     def classical(self) -> dict[str, str]:
-        """Return what relies on classical public-key cryptography, by the use."""
-        found: dict[str, dict[str, None]] = {}
+        """The assets that rely on classical (not post-quantum) public-key cryptography, by use."""
+        by_use: dict[str, dict[str, None]] = {}
 
         def add(use: str, what: str) -> None:
-            found.setdefault(use, {})[what] = None
+            by_use.setdefault(use, {})[what] = None
 
         for asset, _ in self.entries:
             if isinstance(asset, Protocol):
@@ -182,7 +197,7 @@ class Inventory:
                 else:
                     is_certificate = isinstance(asset, Certificate)
                     add("Signatures", "X.509 certificates" if is_certificate else asset.name)
-        return {use: few([*names], 12) for use, names in sorted(found.items())}
+        return {use: few([*names], 12) for use, names in sorted(by_use.items())}
 
     def as_data(self) -> dict[str, object]:
         return {
@@ -222,6 +237,7 @@ def _folded(rows: Iterable[tuple[T, str]]) -> dict[T, list[str]]:
 
 
 def _cleaned(value: Any, clean: Callable[[str], str]) -> Any:
+    """Return a copy of an asset with `clean` applied to every string in it, recursively."""
     if isinstance(value, Asset | Algorithm):
         changes = {it.name: _cleaned(getattr(value, it.name), clean) for it in fields(value)}
         return replace(value, **changes)

@@ -1,4 +1,4 @@
-"""From what hosts said to answers: each claim on each host. Pure."""
+"""Evaluates every check on every host from the probes' results. Pure."""
 
 from __future__ import annotations
 
@@ -30,8 +30,9 @@ from strongbox.roles.evidence.model import (
 )
 from strongbox.roles.evidence.wire_checks import Port
 
-# Every host meets every port. What a port refuses does not depend on who asks, and fills its log:
-# only so many hosts of each service try it. Those of one may have no way to it.
+# Every host connects to every port. Rejections do not depend on the client and fill the service's
+# log, so only this many hosts of each service test them. Each service takes part because the hosts
+# of one may have no route to the port.
 ASKERS = 2
 CHECKS = made_in(*map(vars, (file_checks, process_checks, broker_checks)))
 ALL = tuple(item.check for item in (*CHECKS, *wire_checks.CHECKS))
@@ -40,14 +41,14 @@ CLEAN, COULD_NOT_TELL, FINDINGS = 0, 1, 2
 
 @dataclass(frozen=True)
 class Target:
-    """A port of another host, as `probes/ask.py` is told of it.
+    """A port of another host, with the tests that `probes/ask.py` is to run against it.
 
-    :param only_13: it may speak no other version of TLS.
-    :param refusals: whether to try what it must refuse, too.
-    :param plaintext: whether to try it without TLS. Where a port of the quorum allows that, a
-        member waits for the rest of a greeting and serves nobody else, so only one host of a
-        service tries it.
-    :param roots: of an external CA, in PEM, against which to validate the chain that it presents.
+    :param only_13: the port must accept only TLS 1.3.
+    :param refusals: whether to also try the connections that the port must reject.
+    :param plaintext: whether to try a connection without TLS. If a ZooKeeper quorum port allows
+        that, the server waits for the rest of the greeting and serves nobody else, so only one host
+        of each service tries it.
+    :param roots: an external CA's root certificates, in PEM, to validate the port's chain against.
     """
 
     host: str
@@ -62,89 +63,107 @@ class Target:
 
 
 def targets(declared: Mapping[str, Expected], asking: str) -> list[Target]:
-    """The ports that a host asks, beginning with those of its neighbour: hosts that ask at the same
-    time then begin at different ones."""
+    """Return the ports that the host `asking` scans on all other hosts.
+
+    The list begins with the next host by name, so concurrent scans begin at different hosts.
+    """
     names = sorted(declared)
-    at = names.index(asking)
-    found, nearer = [], 0  # how many hosts of the same service are nearer to the port
-    for name in (*names[at + 1 :], *names[:at]):
-        for it in declared[name].listeners:
-            only_13, refusals = it.protocols == ("TLSv1.3",), nearer < ASKERS
-            plaintext = nearer < (1 if it.protocol == "quorum" else ASKERS)
-            found.append(Target(
-                name, declared[name].hostname, it.port, it.protocol, it.authority, only_13,
-                refusals, plaintext, declared[name].external_roots.get(it.authority, ""),
+    position = names.index(asking)
+    result, nearer = [], 0  # nearer: hosts of the same service that come earlier for this port
+    for name in (*names[position + 1 :], *names[:position]):
+        for port in declared[name].listeners:
+            only_13, refusals = port.protocols == ("TLSv1.3",), nearer < ASKERS
+            plaintext = nearer < (1 if port.protocol == "quorum" else ASKERS)
+            result.append(Target(
+                name, declared[name].hostname, port.port, port.protocol, port.authority, only_13,
+                refusals, plaintext, declared[name].external_roots.get(port.authority, ""),
             ))  # fmt: skip
         nearer += declared[name].unit == declared[asking].unit
-    return found
+    return result
 
 
 def answered(check: Check, host: str, judge: Callable[[], Judgement]) -> list[Answer]:
-    """Evaluate a check. An error in it, or a pass without evidence, makes it unknown.
+    """Evaluate a check on one host. An error, or a pass without evidence, makes it unknown.
 
     There are several answers when, for example, one part failed and another is unknown.
     """
     try:
-        judgement = judge()
+        result = judge()
     except (CouldNotLook, PyinfraError) as error:
         return [Answer(check, host, Outcome.UNKNOWN, (str(error),))]
     except Exception as error:
-        # A host can answer anything, and a check that stumbles over it must not hide the others.
-        words = f"the host's response could not be parsed ({type(error).__name__}: {error})"
-        return [Answer(check, host, Outcome.UNKNOWN, (words[:300],))]
-    said = {Outcome.FINDING: judgement.wrong, Outcome.UNKNOWN: judgement.unclear}
-    found = [Answer(check, host, outcome, tuple(lines)) for outcome, lines in said.items() if lines]
-    if judgement.off:
-        remainder = str(judgement.seen) if judgement.seen and not found else ""
-        found.append(Answer(check, host, Outcome.OFF, tuple(judgement.off), remainder))
-    if found:
-        return found
-    if not judgement.seen:
-        why = f"nothing to check was found: {judgement.seen}".removesuffix(": ")
-        return [Answer(check, host, Outcome.UNKNOWN, (why,))]
-    return [Answer(check, host, Outcome.HOLDS, (str(judgement.seen),))]
+        # A host's response can be malformed, and a check that crashes on it must not hide the
+        # others.
+        message = f"the host's response could not be parsed ({type(error).__name__}: {error})"
+        return [Answer(check, host, Outcome.UNKNOWN, (message[:300],))]
+    lines_by_outcome = {Outcome.FINDING: result.wrong, Outcome.UNKNOWN: result.unclear}
+    answers = [
+        Answer(check, host, outcome, tuple(lines))
+        for outcome, lines in lines_by_outcome.items()
+        if lines
+    ]
+    if result.off:
+        remainder = str(result.seen) if result.seen and not answers else ""
+        answers.append(Answer(check, host, Outcome.OFF, tuple(result.off), remainder))
+    if answers:
+        return answers
+    if not result.seen:
+        reason = f"nothing to check was found: {result.seen}".removesuffix(": ")
+        return [Answer(check, host, Outcome.UNKNOWN, (reason,))]
+    return [Answer(check, host, Outcome.HOLDS, (str(result.seen),))]
 
 
 def judge(
     declared: Mapping[str, Expected], looked: Mapping[str, Looked], now: datetime.datetime
 ) -> list[Answer]:
-    found: list[Answer] = []
-    answers = defaultdict[tuple[str, int], dict[str, Any]](dict)  # of a host's port, by who asked
-    for asking, wire in ((name, seen.wire) for name, seen in looked.items() if seen.wire):
-        for target, answer in zip(targets(declared, asking), wire["answers"], strict=True):
-            answers[target.host, target.port][asking] = answer
-    for name, item in sorted(declared.items()):
-        seen = looked.get(name, Looked(problem="the host was not inspected"))
-        of_roles = seen.answers or [
-            Answer(it.check, name, *_not_asked(it, seen.problem)) for it in item.questions
+    """Return the answers of all host, role and port checks for all declared hosts."""
+    results: list[Answer] = []
+    # by (host, port), then by scanning host
+    answers = defaultdict[tuple[str, int], dict[str, Any]](dict)
+    for scanner, wire in (
+        (name, observed.wire) for name, observed in looked.items() if observed.wire
+    ):
+        for target, answer in zip(targets(declared, scanner), wire["answers"], strict=True):
+            answers[target.host, target.port][scanner] = answer
+    for name, expected in sorted(declared.items()):
+        observed = looked.get(name, Looked(problem="the host was not inspected"))
+        role_answers = observed.answers or [
+            Answer(it.check, name, *_not_asked(it, observed.problem)) for it in expected.questions
         ]
-        ports = [Port(it, answers[name, it.port], now) for it in item.listeners]
-        own = _judged(CHECKS, item, seen.host, seen.problem)
-        found += _weakened(item, [*own, *of_roles, *_judged(wire_checks.CHECKS, item, ports)])
-    return found
+        ports = [Port(it, answers[name, it.port], now) for it in expected.listeners]
+        host_answers = _judged(CHECKS, expected, observed.host, observed.problem)
+        results += _weakened(
+            expected, [*host_answers, *role_answers, *_judged(wire_checks.CHECKS, expected, ports)]
+        )
+    return results
 
 
 def _not_asked(claim: RoleClaim, problem: str) -> tuple[Outcome, tuple[str, ...]]:
+    """Return the outcome and evidence of a role's check on a host that could not be inspected."""
     return (Outcome.OFF, (claim.off,)) if claim.off else (Outcome.UNKNOWN, (problem,))
 
 
 def _weakened(declared: Expected, answers: Sequence[Answer]) -> list[Answer]:
-    """Replace the pass of each check that a weaker setting switches off. Its findings remain."""
+    """Replace the pass of each check that a weaker setting switches off. Findings remain."""
     off = declared.switched_off
-    passed = {it.check: it for it in answers if it.check in off and it.outcome is Outcome.HOLDS}
-    found = [it for it in answers if it is not passed.get(it.check)]
+    passed = {
+        answer.check: answer
+        for answer in answers
+        if answer.check in off and answer.outcome is Outcome.HOLDS
+    }
+    results = [answer for answer in answers if answer is not passed.get(answer.check)]
     for check, settings in off.items():
         remainder = passed[check].evidence[0] if check in passed else ""
-        found.append(Answer(check, declared.name, Outcome.OFF, tuple(settings), remainder))
-    return found
+        results.append(Answer(check, declared.name, Outcome.OFF, tuple(settings), remainder))
+    return results
 
 
 def _judged(
     checks: Sequence[HostCheck], declared: Expected, seen: object, problem: str = ""
 ) -> Iterator[Answer]:
-    """What those say that there is a declaration for.
+    """Evaluate those of `checks` that apply to the declared host.
 
-    :param problem: why nothing was seen.
+    :param problem: the reason to report if `seen` is None.
     """
 
     def judge(check: HostCheck) -> Judgement:
@@ -158,7 +177,7 @@ def _judged(
 
 
 def verdict(answers: Sequence[Answer]) -> int:
-    """The exit code. What could not be told weighs more than findings: there may be others."""
+    """Return the exit code. Unknown outranks findings, as it may hide further findings."""
     outcomes = {answer.outcome for answer in answers}
     if Outcome.UNKNOWN in outcomes or outcomes <= {Outcome.OFF}:
         return COULD_NOT_TELL

@@ -1,4 +1,4 @@
-"""Reports as they were filed, by whichever release: what `history` needs of them."""
+"""Reads the stored reports of any strongbox release and verifies their checksums."""
 
 from __future__ import annotations
 
@@ -20,6 +20,8 @@ SUMS, CBOM = "SHA256SUMS", "cbom.json"
 
 @dataclass(frozen=True)
 class KeptAnswer:
+    """A check's outcome on one host, as read from a stored report."""
+
     host: str
     outcome: Outcome
     evidence: tuple[str, ...]
@@ -28,6 +30,8 @@ class KeptAnswer:
 
 @dataclass(frozen=True)
 class KeptClaim:
+    """A check and its answers, as read from a stored report."""
+
     id: str
     claim: str
     answers: tuple[KeptAnswer, ...]
@@ -35,14 +39,15 @@ class KeptClaim:
 
 @dataclass(frozen=True)
 class Kept:
-    """What a ``report.json`` says; what it has beside that is passed over.
+    """The fields of a stored ``report.json`` that the history needs. Others are ignored.
 
-    :param left_out: hosts of the cluster that it says nothing of. Early releases did not tell.
-    :param accepted: reason and last day of weaker choices, by the setting, where they had any.
+    :param left_out: hosts of the cluster that the report does not cover. Early releases did not
+        record them.
+    :param accepted: the reason and expiry date of each accepted weaker setting, by its name.
     :param switched_off: checks that ran on no host because of a setting. Early releases omit them.
-    :param names_left_out: False for reports of those early releases.
-    :param folder: the name of its own.
-    :param sha256: of the file.
+    :param names_left_out: False for the reports of releases that did not record ``left_out``.
+    :param folder: the name of the report's folder.
+    :param sha256: the digest of ``report.json``.
     """
 
     cluster: str
@@ -63,9 +68,10 @@ class Kept:
 
 
 class Filed(NamedTuple):
-    """
-    :param reports: the oldest first.
-    :param unread: why others do not count, by the name of their folder.
+    """The valid and invalid reports in a cluster's evidence folder.
+
+    :param reports: the valid reports, the oldest first.
+    :param unread: the reason why each invalid report was ignored, by folder name.
     """
 
     reports: Sequence[Kept]
@@ -76,9 +82,9 @@ _REPORT: TypeAdapter[Kept] = TypeAdapter(Kept)
 
 
 def filed(place: Path) -> Filed:
-    """All reports in a cluster's folder.
+    """Load all reports in a cluster's evidence folder.
 
-    One that was changed since it was written says nothing of what was seen, so it does not count.
+    A report that was modified after it was written is no evidence, so it is listed as invalid.
     """
     reports: list[Kept] = []
     unread: dict[str, str] = {}
@@ -86,36 +92,42 @@ def filed(place: Path) -> Filed:
         try:
             reports.append(_read(folder))
         except (OSError, ValueError) as error:
-            why = error.strerror if isinstance(error, OSError) else str(error)
-            unread[folder.name] = why or type(error).__name__
+            reason = error.strerror if isinstance(error, OSError) else str(error)
+            unread[folder.name] = reason or type(error).__name__
     return Filed(_with_left_out(sorted(reports, key=lambda item: item.time)), unread)
 
 
 def _with_left_out(reports: Sequence[Kept]) -> list[Kept]:
-    """Add what early releases did not record: a host in reports before and after was left out."""
+    """Fill in ``left_out`` for the reports of early releases, which did not record it.
+
+    A missing host was left out if both an earlier and a later report have it.
+    """
     first: dict[str, int] = {}
     last: dict[str, int] = {}
-    for at, report in enumerate(reports):
+    for index, report in enumerate(reports):
         for host in report.hosts:
-            first.setdefault(host, at)
-            last[host] = at
-    found = [*reports]
-    for at, report in enumerate(reports):
+            first.setdefault(host, index)
+            last[host] = index
+    completed = [*reports]
+    for index, report in enumerate(reports):
         if not report.names_left_out:
-            hosts = {host for host in first if first[host] < at < last[host]}
-            found[at] = replace(report, left_out=tuple(sorted(hosts - {*report.hosts})))
-    return found
+            hosts = {host for host in first if first[host] < index < last[host]}
+            completed[index] = replace(report, left_out=tuple(sorted(hosts - {*report.hosts})))
+    return completed
 
 
 def _read(folder: Path) -> Kept:
-    """:raises ValueError: with the reason why it cannot be relied on."""
+    """Load the report in a folder and verify its checksums.
+
+    :raises ValueError: with the reason why the report cannot be trusted.
+    """
     data = (folder / "report.json").read_bytes()
     digest = hashlib.sha256(data).hexdigest()
     sums = (folder / SUMS).read_text().splitlines()
     if f"{digest}  report.json" not in sums:
         raise _modified("report.json", SUMS)
     try:
-        found = _REPORT.validate_json(data)
+        report = _REPORT.validate_json(data)
     except ValidationError as error:
         problem = error.errors()[0]
         where = ".".join(map(str, problem["loc"]))
@@ -123,18 +135,21 @@ def _read(folder: Path) -> Kept:
             f"report.json is not a valid report: {where}: {problem['msg']}; restore the report's "
             "folder from your archive, or move it away"
         ) from None
-    if found.time.tzinfo is None:
+    if report.time.tzinfo is None:
         raise ValueError(
             "report.json is not a valid report: its time has no time zone; restore the report's "
             "folder from your archive, or move it away"
         )
     raw = json.loads(data)
     _check_other_files(folder, sums, raw.get("cbom_sha256"))
-    return replace(found, folder=folder.name, sha256=digest, names_left_out="left_out" in raw)
+    return replace(report, folder=folder.name, sha256=digest, names_left_out="left_out" in raw)
 
 
 def _check_other_files(folder: Path, sums: Sequence[str], cbom_sha256: object) -> None:
-    """The page may be missing: it only shows what report.json has."""
+    """Raise ValueError if report.html or the CBOM does not match its recorded checksum.
+
+    report.html may be missing, as it only presents the content of report.json.
+    """
     listed = {name: digest for digest, _, name in (line.partition("  ") for line in sums)}
     for name in ("report.html", CBOM):
         path = folder / name
@@ -153,10 +168,14 @@ def _modified(name: str, source: str) -> ValueError:
 
 
 def latest(place: Path, host: str, claim: str) -> Sequence[str]:
-    """What the newest report that could tell says of a claim on a host; nothing without one."""
+    """Return a check's evidence for a host from the newest report in which it passed or failed.
+
+    The result is empty if there is no such report.
+    """
     for folder in sorted(place.glob("[!.]*/"), reverse=True):
         with suppress(OSError, ValueError):
-            # Those of early releases do not have it, and there may be years of them.
+            # Skip the parsing: early releases' reports lack the check, and there may be years of
+            # them.
             if f'"{claim}"'.encode() not in (folder / "report.json").read_bytes():
                 continue
             for item in _read(folder).claims:
@@ -167,7 +186,10 @@ def latest(place: Path, host: str, claim: str) -> Sequence[str]:
 
 
 def first_listed(place: Path) -> dict[str, datetime.date]:
-    """Return `key_age.FirstListed` of the newest valid report. Each one carries it forward."""
+    """Return the day on which a report first listed each key, by key ID.
+
+    Every report carries these dates forward, so only the newest valid one is used.
+    """
     for folder in sorted(place.glob("[!.]*/"), reverse=True):
         with suppress(OSError, ValueError, KeyError, TypeError, AttributeError):
             data = (folder / "report.json").read_bytes()

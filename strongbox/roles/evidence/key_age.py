@@ -22,15 +22,19 @@ FirstListed = Mapping[str, datetime.date]
 def check_ages(
     listing: Listing, periods: Cryptoperiods, first_listed: FirstListed, today: datetime.date
 ) -> Judgement:
-    """A key of unknown age never passes. It fails once reports have listed it for too long."""
+    """Check that no key is older than its cryptoperiod.
+
+    A key of unknown age never passes. It fails once reports have listed it for longer than its
+    cryptoperiod.
+    """
     keys = [asset for asset in listing.assets if isinstance(asset, Key) and asset.kind]
-    wrong, unclear = [], [*listing.gaps]
+    findings, unclear = [], [*listing.gaps]
     ages: dict[str, list[int]] = {}
     for key in filter(periods.limit, keys):
         created = periods.created(key)
         listed = first_listed.get(key.id) if key.has_editable_date else None
         if problem := _problem(key, created, listed, periods.limit(key), today):
-            wrong.append(f"{key.name} {problem}")
+            findings.append(f"{key.name} {problem}")
         elif key.date_error:
             unclear.append(f"{key.name} is of unknown age: {key.date_error}")
         elif created is None:
@@ -41,13 +45,13 @@ def check_ages(
         else:
             label = f"{key.kind}" if key.created else f"{key.kind} (declared date)"
             ages.setdefault(label, []).append(max((today - created).days, 0))
-    seen = "; ".join(
+    summary = "; ".join(
         f"{label}: {counted(len(days), 'key')}, at most {counted(max(days), 'day')} old"
         for label, days in ages.items()
     )
     unlimited = dict.fromkeys(str(key.kind) for key in keys if not periods.limit(key))
     off = [f"{SETTING} has no {kind!r}" for kind in unlimited]
-    return Judgement(wrong, Observed(sum(map(len, ages.values())), seen), unclear, off)
+    return Judgement(findings, Observed(sum(map(len, ages.values())), summary), unclear, off)
 
 
 def _problem(
@@ -57,6 +61,7 @@ def _problem(
     limit: int,
     today: datetime.date,
 ) -> str:
+    """Return why a key is too old or its date is implausible; empty if neither is so."""
     exceeded = f"and its cryptoperiod is {counted(limit, 'day')}. Rotate it: {key.rotation}"
     if created is None:
         is_old = listed and (today - listed).days > limit

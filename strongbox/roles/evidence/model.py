@@ -1,4 +1,4 @@
-"""What a verification consists of: claims, what is declared of a host, and answers. Pure."""
+"""The data types of a verification: a host's expected state, probe results and outcomes. Pure."""
 
 from __future__ import annotations
 
@@ -22,7 +22,7 @@ from strongbox.roles.common.plan import ManagedDirectory, ManagedFile
 
 
 class Outcome(StrEnum):
-    """In the order in which a report shows them."""
+    """The outcome of a check, from worst to best. Reports sort in this order."""
 
     FINDING = "finding"
     UNKNOWN = "could not tell"
@@ -36,9 +36,10 @@ def worst(outcomes: Iterable[Outcome]) -> Outcome:
 
 @dataclass(frozen=True)
 class Answer:
-    """
+    """The outcome of one check on one host, with its evidence.
+
     :param evidence: deviations, reasons, settings or observations, depending on the outcome.
-    :param remainder: of a check that is switched off in part: the evidence that the rest passed.
+    :param remainder: if the check is switched off in part, the evidence that the rest passed.
     """
 
     check: Check
@@ -50,7 +51,7 @@ class Answer:
 
 @dataclass(frozen=True)
 class KeyStore:
-    """A key store of a host; ``password`` is the path of its password, empty with PEM."""
+    """The path of a host's keystore and of its password file. ``password`` is empty for PEM."""
 
     keystore: str
     password: str = ""
@@ -58,13 +59,14 @@ class KeyStore:
 
 @dataclass(frozen=True)
 class ExpectedBroker:
-    """What a running broker is asked about.
+    """The declared state of a broker, and the addresses at which to query it.
 
-    :param port: of its INTERNAL listener.
-    :param zookeeper: name and port of one server, for the one broker that asks it.
-    :param chroot: the brokers' folder in ZooKeeper.
-    :param owner: of what lies in it, as an ACL names it.
-    :param levels: of its loggers, by name; ``root`` is that of all others.
+    :param port: the port of the INTERNAL listener.
+    :param zookeeper: host name and port of a ZooKeeper server. Set only for the one broker that
+        reads the znode ACLs.
+    :param chroot: the brokers' chroot path in ZooKeeper.
+    :param owner: the identity that must own the znodes there, as an ACL names it.
+    :param levels: log levels by logger name; ``root`` is the default.
     """
 
     id: int
@@ -79,30 +81,31 @@ class ExpectedBroker:
 
 @dataclass(frozen=True)
 class Expected:
-    """A host as it is meant to be.
+    """The declared state of a host, with which a verification compares the observed state.
 
-    :param hostname: under which the others reach it.
-    :param roots: folders that belong to the service with all that is in them.
-    :param folders: those that it writes to, which must lie on encrypted volumes.
-    :param guard: script that says whether they do; empty where that is not declared.
-    :param command: arguments that the service's process has.
-    :param started_with: what the unit records at its start, by name.
-    :param stores: key and trust stores of which the process says whether it uses them.
-    :param issuers: certificates of each authority, those that have not expired; none when they
-        cannot be read.
-    :param renew_fraction: of a certificate's lifetime; with less left it is due for renewal.
-    :param ports: more ports that may be open, as ``tcp/22``.
-    :param metrics: folder on the host for what Prometheus is to know of the verification; empty
-        where it knows nothing.
-    :param weaker: what settings permit that is weaker than the default.
-    :param accepted: the ``reason`` for such a choice, and ``until`` when it is right, by setting.
-    :param texts: that the company answers to: keys of `requirements.TEXTS`.
-    :param installed: folders with software, each of which a run has written down.
-    :param switched_off: the checks that weaker settings switch off on it, with those settings.
-    :param short_of: by the code of a requirement, the settings that ask for less than it does.
-    :param external_roots: in PEM, by the authority whose certificates an external CA signs instead;
-        empty when they cannot be read.
-    :param assets: asks its roles for their entries in the inventory.
+    :param hostname: the name under which other hosts reach it.
+    :param roots: folders that belong to the service, with all their content.
+    :param folders: folders that the service writes to, which must be on encrypted volumes.
+    :param guard: the start guard script, which tests that; empty if volumes are unencrypted.
+    :param command: the arguments of the service's process.
+    :param started_with: the digests that the unit must have recorded at its start, by name.
+    :param stores: keystores and truststores that the process must report as loaded.
+    :param issuers: the unexpired certificates of each CA; empty if they cannot be read.
+    :param renew_fraction: a certificate is due for renewal when less than this fraction of its
+        lifetime is left.
+    :param ports: further ports that may be open, such as ``tcp/22``.
+    :param questions: the checks that the host's roles contribute.
+    :param metrics: the host's folder for the verification's Prometheus metrics; empty for none.
+    :param weaker: a line for each setting that is weaker than its default.
+    :param accepted: the ``reason`` and ``until`` date of each accepted weaker setting, by its name.
+    :param texts: the compliance frameworks to report on, as keys of `requirements.TEXTS`.
+    :param installed: software folders, for each of which a run has recorded checksums.
+    :param switched_off: the checks that weaker settings switch off on the host, with those
+        settings.
+    :param short_of: by requirement code, the settings that fall short of the requirement.
+    :param external_roots: root certificates in PEM, by the name of the CA that an external CA
+        replaces; empty if they cannot be read.
+    :param assets: returns the entries of the host's roles in the cryptographic inventory.
     """
 
     name: str
@@ -138,21 +141,21 @@ class Expected:
 
 
 def setting_of(choice: str) -> str:
-    """The setting that a line of `Expected.weaker` is about."""
+    """Return the name of the setting at the start of a line of `Expected.weaker`."""
     found = re.match(r"\w*", choice)
     return found[0] if found else ""
 
 
 @dataclass(frozen=True)
 class Looked:
-    """What a host said, None where it said nothing.
+    """The results of all probes on one host. ``host`` and ``wire`` are None if probing failed.
 
-    :param host: of `roles/evidence/probes/look.py`, and under ``paths`` what lies at those that are
-        declared.
-    :param wire: of `roles/evidence/probes/ask.py`, in the order of the ports that were asked.
-    :param answers: of other roles' questions.
-    :param problem: why there is nothing.
-    :param assets: its entries in the inventory.
+    :param host: the response of `roles/evidence/probes/look.py`, with the state of the declared
+        paths under ``paths``.
+    :param wire: the response of `roles/evidence/probes/ask.py`, in the order of the scanned ports.
+    :param answers: the results of the checks that other roles contribute.
+    :param problem: why the host could not be inspected.
+    :param assets: the host's entries in the cryptographic inventory.
     """
 
     host: Mapping[str, Any] | None = None

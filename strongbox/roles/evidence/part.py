@@ -1,4 +1,4 @@
-"""What the verification itself adds to a host: the check of key ages, and the entries of SSH."""
+"""Adds the key age check, and the inventory entries for SSH, to each host's verification."""
 
 from __future__ import annotations
 
@@ -16,6 +16,8 @@ from strongbox.roles.evidence.key_age import KEY_AGE, check_ages
 
 
 class KeyAges(Part):
+    """Contributes the check that no key is older than its cryptoperiod."""
+
     checks = (KEY_AGE,)
 
     @property
@@ -25,15 +27,21 @@ class KeyAges(Part):
         return (RoleClaim(KEY_AGE, self._check),)
 
     def _check(self) -> Judgement:
+        """Check the ages of the host's keys against their cryptoperiods."""
         cluster = self.here.cluster
         listed = kept.first_listed(Path(cluster.evidence_dir) / cluster.name)
         return check_ages(self.here.assets, self.here.cryptoperiods, listed, cryptoperiods.today())
 
 
 class Ssh(Part):
+    """Contributes the SSH connection and the SSH host key to the cryptographic inventory."""
+
     @property
     def assets(self) -> Iterator[Asset]:
-        """Describe this run's own connection. sshd may accept more from other clients."""
+        """Yield the protocol and host key of this run's SSH connection.
+
+        sshd may accept other algorithms from other clients.
+        """
         client = getattr(inventory.get_host(self.here.name).connector, "client", None)
         transport = client.get_transport() if client else None
         if transport is None:  # @local
@@ -48,7 +56,7 @@ class Ssh(Part):
             family="ssh",
             version="2",
             suites=(transport.local_cipher,),
-            # paramiko does not keep the method that was agreed.
+            # paramiko does not expose the negotiated key exchange method.
             key_exchange=None if may_be_hybrid else KeyExchange.CLASSICAL,
         )
         key = transport.get_remote_server_key()

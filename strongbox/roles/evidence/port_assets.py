@@ -1,4 +1,6 @@
-"""Turns the answer of `probes/suites.py` into entries of the inventory. Pure."""
+"""Converts the cipher suite scan of `probes/suites.py` into cryptographic inventory
+entries. Pure.
+"""
 
 from __future__ import annotations
 
@@ -16,18 +18,22 @@ _PURPOSES = {"quorum": "ZooKeeper quorum", "zookeeper": "ZooKeeper clients", "ht
 
 
 class _Version(BaseModel):
+    """The cipher suites and key exchange groups that a port accepts with one TLS version."""
+
     suites: list[str]
     groups: list[str]
 
 
 class _Port(BaseModel):
+    """The TLS versions that a port accepts, or the reason why it could not be scanned."""
+
     versions: dict[str, _Version] = {}
     absent: str = ""
     error: str = ""
 
 
 def question(declared: Expected) -> dict[str, Any]:
-    """Return what `probes/suites.py` is asked: the host's own ports."""
+    """Return the input for `probes/suites.py`: the host's own ports."""
     return {
         "ports": [
             {"name": declared.hostname, "port": item.port, "protocol": item.protocol}
@@ -37,7 +43,10 @@ def question(declared: Expected) -> dict[str, Any]:
 
 
 def key_exchange(versions: Collection[str], groups: Collection[str]) -> KeyExchange:
-    """:param groups: of TLS 1.3. Older versions have no hybrid ones."""
+    """Return whether a port's key exchange is classical, offers hybrid or is hybrid only.
+
+    :param groups: the accepted groups of TLS 1.3. Older versions have no hybrid groups.
+    """
     hybrid = {*groups} & {*HYBRID_GROUPS.values()}
     if not hybrid:
         return KeyExchange.CLASSICAL
@@ -46,15 +55,18 @@ def key_exchange(versions: Collection[str], groups: Collection[str]) -> KeyExcha
 
 
 def port_assets(declared: Expected, said: Mapping[str, Any]) -> Listing:
-    """List what each port accepts. One that could not be probed is listed as it is declared."""
+    """Return an inventory entry for each TLS version that each of the host's ports accepts.
+
+    A port that could not be probed is listed with its declared versions.
+    """
     answers = said.get("ports")
     if not isinstance(answers, list) or len(answers) != len(declared.listeners):
         answers = [{"error": said.get("error") or "the probe result is invalid"}]
         answers *= len(declared.listeners)
-    found = Listing()
+    listing = Listing()
     for listener, answer in zip(declared.listeners, answers, strict=True):
-        found += _of_port(declared.name, listener, answer)
-    return found
+        listing += _of_port(declared.name, listener, answer)
+    return listing
 
 
 def _of_port(host: str, listener: Listener, answer: object) -> Listing:
@@ -65,7 +77,8 @@ def _of_port(host: str, listener: Listener, answer: object) -> Listing:
     if port.absent and listener.optional:
         return Listing()
     unprobed = {
-        it.removeprefix("TLSv"): _Version(suites=[], groups=[]) for it in listener.protocols
+        protocol.removeprefix("TLSv"): _Version(suites=[], groups=[])
+        for protocol in listener.protocols
     }
     groups = [group for version in port.versions.values() for group in version.groups]
     assets = tuple(
@@ -86,6 +99,6 @@ def _of_port(host: str, listener: Listener, answer: object) -> Listing:
         )
         for name, version in (port.versions or unprobed).items()
     )
-    why = port.absent or port.error or "the probe result is invalid"
-    gaps = () if port.versions else (f"port {listener.port} could not be probed: {why}",)
+    reason = port.absent or port.error or "the probe result is invalid"
+    gaps = () if port.versions else (f"port {listener.port} could not be probed: {reason}",)
     return Listing(assets, gaps)

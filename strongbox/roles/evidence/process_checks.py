@@ -1,4 +1,4 @@
-"""What is judged of the service, its account, its process and open ports. Pure."""
+"""Checks of a host's systemd service, its account and process, and open ports. Pure."""
 
 from __future__ import annotations
 
@@ -11,7 +11,7 @@ from strongbox.roles.common.claims import Observed
 from strongbox.roles.evidence.checking import Seen, check, read, several
 from strongbox.roles.evidence.model import CouldNotLook, Expected, Judgement
 
-# Recorded by a process that has just shown that it masks what the rules name.
+# The key under which a process records, at startup, that it passed the log redaction test.
 _REDACTION = "redaction"
 
 
@@ -23,24 +23,25 @@ def _no_zookeeper_jar(declared: Expected) -> CouldNotLook:
 
 
 def _process(declared: Expected, seen: Seen) -> Mapping[str, Any]:
-    found = read(seen["process"])
-    if not found:
+    """Return the observed state of the service's process, or raise `CouldNotLook` if none runs."""
+    process = read(seen["process"])
+    if not process:
         raise CouldNotLook(
             f"the service is not running: see `journalctl -u {declared.unit}`, and start it with "
             "deploys/site.py"
         )
-    return dict(found)
+    return dict(process)
 
 
 @check("service.runs", "The service is running and enabled at boot", "CM-6")
 def runs(declared: Expected, seen: Seen) -> Judgement:
     unit = read(seen["unit"])
-    wrong = []
+    findings = []
     if unit["ActiveState"] != "active":
-        wrong.append(f"{declared.unit} is {unit['ActiveState']}")
+        findings.append(f"{declared.unit} is {unit['ActiveState']}")
     if unit["UnitFileState"] != "enabled":
-        wrong.append(f"{declared.unit} is {unit['UnitFileState'] or 'missing'}, not enabled")
-    return Judgement(wrong, f"process {unit['MainPID']}")
+        findings.append(f"{declared.unit} is {unit['UnitFileState'] or 'missing'}, not enabled")
+    return Judgement(findings, f"process {unit['MainPID']}")
 
 
 @check(
@@ -49,15 +50,15 @@ def runs(declared: Expected, seen: Seen) -> Judgement:
 )  # fmt: skip
 def unit(declared: Expected, seen: Seen) -> Judgement:
     unit = read(seen["unit"])
-    wanted = f"/etc/systemd/system/{declared.unit}.service"
-    wrong = []
-    if unit["FragmentPath"] != wanted:
-        wrong.append(f"the unit is {unit['FragmentPath'] or 'missing'}, not {wanted}")
+    expected_path = f"/etc/systemd/system/{declared.unit}.service"
+    findings = []
+    if unit["FragmentPath"] != expected_path:
+        findings.append(f"the unit is {unit['FragmentPath'] or 'missing'}, not {expected_path}")
     if unit["DropInPaths"]:
-        wrong.append(f"the unit is overridden by {unit['DropInPaths']}")
+        findings.append(f"the unit is overridden by {unit['DropInPaths']}")
     if unit["NeedDaemonReload"] == "yes":
-        wrong.append("the unit file was changed, and systemctl daemon-reload was not run")
-    return Judgement(wrong, wanted)
+        findings.append("the unit file was changed, and systemctl daemon-reload was not run")
+    return Judgement(findings, expected_path)
 
 
 @check(
@@ -67,20 +68,20 @@ def unit(declared: Expected, seen: Seen) -> Judgement:
 )  # fmt: skip
 def known_faults(declared: Expected, seen: Seen) -> Judgement:
     arguments, versions = _process(declared, seen)["arguments"], read(seen["versions"])
-    found, off = {}, []
+    in_use, off = {}, []
     if declared.unit != "zookeeper":
         software = "connect" if declared.unit == "kafka-connect" else "kafka"
-        found[software] = versions.get("kafka", faults.VENDORS)
+        in_use[software] = versions.get("kafka", faults.VENDORS)
         if "kafka" not in versions:
             off = ["kafka_archive is not an Apache release, so its CVEs are not known"]
     if "zookeeper" in declared.identities:
         if "zookeeper" not in versions:
             raise _no_zookeeper_jar(declared)
-        found["zookeeper"] = versions["zookeeper"]
-    wrong = [line for item in found.items() for line in faults.opened(*item, arguments)]
-    running = ", ".join(map(" ".join, found.items()))
+        in_use["zookeeper"] = versions["zookeeper"]
+    findings = [line for item in in_use.items() for line in faults.opened(*item, arguments)]
+    running = ", ".join(map(" ".join, in_use.items()))
     running += f" (Kafka's version is unknown, and assumed to be {faults.VENDORS})" if off else ""
-    return Judgement(wrong, Observed(len(found), f"{running}; list of {faults.DATE}"), off=off)
+    return Judgement(findings, Observed(len(in_use), f"{running}; list of {faults.DATE}"), off=off)
 
 
 @check(
@@ -94,8 +95,8 @@ def zookeeper_version(declared: Expected, seen: Seen) -> Judgement:
         raise _no_zookeeper_jar(declared)
     is_old = re.match(r"3\.([0-7]|8\.[0-5]|9\.[0-4])(\.|$)", version)
     remedy = "use an archive that is stored on the operator's machine, and run deploys/site.py"
-    wrong = [f"ZooKeeper {version} is too old: {remedy}"] if is_old else []
-    return Judgement(wrong, f"ZooKeeper {version}")
+    findings = [f"ZooKeeper {version} is too old: {remedy}"] if is_old else []
+    return Judgement(findings, f"ZooKeeper {version}")
 
 
 @check(
@@ -106,14 +107,14 @@ def zookeeper_version(declared: Expected, seen: Seen) -> Judgement:
 def current(declared: Expected, seen: Seen) -> Judgement:
     _process(declared, seen)
     recorded = read(seen["started_with"])
-    wrong = [
+    findings = [
         f"the process was started with a different {name} and needs a restart: run deploys/site.py"
         for name, digest in declared.started_with.items()
         if name != _REDACTION and recorded.get(name) != digest
     ]
     count = len(recorded.keys() & declared.started_with.keys() - {_REDACTION})
-    how = "digest of unit and configuration, as recorded at startup"
-    return Judgement(wrong, Observed(count, how))
+    evidence = "digest of unit and configuration, as recorded at startup"
+    return Judgement(findings, Observed(count, evidence))
 
 
 @check(
@@ -123,8 +124,10 @@ def current(declared: Expected, seen: Seen) -> Judgement:
 )  # fmt: skip
 def stores(declared: Expected, seen: Seen) -> Judgement:
     _process(declared, seen)
-    wrong = [f"the stores on disk are not in use: {why}" for why in read(seen["unused_stores"])]
-    return Judgement(wrong, "the stores that the process reports as loaded")
+    findings = [
+        f"the stores on disk are not in use: {reason}" for reason in read(seen["unused_stores"])
+    ]
+    return Judgement(findings, "the stores that the process reports as loaded")
 
 
 @check(
@@ -134,19 +137,19 @@ def stores(declared: Expected, seen: Seen) -> Judgement:
 def account(declared: Expected, seen: Seen) -> Judgement:
     process = _process(declared, seen)
     status = process["status"]
-    wrong = []
+    findings = []
     if process["user"] != declared.user:
-        wrong.append(f"the process runs as {process['user']}, not {declared.user}")
+        findings.append(f"the process runs as {process['user']}, not {declared.user}")
     if process["groups"]:
-        wrong.append(f"the process has supplementary groups: {several(process['groups'])}")
+        findings.append(f"the process has supplementary groups: {several(process['groups'])}")
     if int(status["CapEff"], 16) or int(status["CapBnd"], 16):
-        wrong.append(
+        findings.append(
             f"the process has or can gain capabilities: effective {status['CapEff']}, bounding "
             f"set {status['CapBnd']}"
         )
     if status["NoNewPrivs"] != "1":
-        wrong.append("the process can gain privileges through setuid programs (NoNewPrivs is 0)")
-    return Judgement(wrong, f"user {process['user']}, capabilities {status['CapBnd']}")
+        findings.append("the process can gain privileges through setuid programs (NoNewPrivs is 0)")
+    return Judgement(findings, f"user {process['user']}, capabilities {status['CapBnd']}")
 
 
 @check(
@@ -155,10 +158,10 @@ def account(declared: Expected, seen: Seen) -> Judgement:
     "PCI 7.2.5", "AC-3", "AC-6",
 )  # fmt: skip
 def group(declared: Expected, seen: Seen) -> Judgement:
-    found = read(seen["account"])
-    wrong = [f"{name} is in the group of {declared.user}" for name in found["members"]]
-    wrong += [f"{declared.user} is in the group {name}" for name in found["groups"]]
-    return Judgement(wrong, f"accounts and groups of the host, for {declared.user}")
+    memberships = read(seen["account"])
+    findings = [f"{name} is in the group of {declared.user}" for name in memberships["members"]]
+    findings += [f"{declared.user} is in the group {name}" for name in memberships["groups"]]
+    return Judgement(findings, f"accounts and groups of the host, for {declared.user}")
 
 
 @check(
@@ -168,14 +171,14 @@ def group(declared: Expected, seen: Seen) -> Judgement:
 )  # fmt: skip
 def sandbox(declared: Expected, seen: Seen) -> Judgement:
     process = _process(declared, seen)
-    wrong = []
+    findings = []
     if not process["root_read_only"]:
-        wrong.append("the process can write to the root file system (ProtectSystem)")
+        findings.append("the process can write to the root file system (ProtectSystem)")
     if not process["private_tmp"]:
-        wrong.append("the process shares /tmp with other processes (PrivateTmp)")
+        findings.append("the process shares /tmp with other processes (PrivateTmp)")
     if process["status"]["Umask"] != "0077":
-        wrong.append(f"the process's umask is {process['status']['Umask']}, not 0077")
-    return Judgement(wrong, "mounts and umask of the running process")
+        findings.append(f"the process's umask is {process['status']['Umask']}, not 0077")
+    return Judgement(findings, "mounts and umask of the running process")
 
 
 @check(
@@ -183,9 +186,9 @@ def sandbox(declared: Expected, seen: Seen) -> Judgement:
     "164.312(a)(2)(iv)", "SC-28",
 )  # fmt: skip
 def writes(declared: Expected, seen: Seen) -> Judgement:
-    found = _process(declared, seen)["written"]
-    wrong = [f"the process writes to {several(found)}"] if found else []
-    return Judgement(wrong, "open files of the running process")
+    paths = _process(declared, seen)["written"]
+    findings = [f"the process writes to {several(paths)}"] if paths else []
+    return Judgement(findings, "open files of the running process")
 
 
 @check(
@@ -193,29 +196,37 @@ def writes(declared: Expected, seen: Seen) -> Judgement:
     "CM-6", "SI-7",
 )  # fmt: skip
 def options(declared: Expected, seen: Seen) -> Judgement:
-    has, wanted = _process(declared, seen)["arguments"], list(declared.command)
-    more = [
-        _name(item) or "an argument that is not an option" for item in has if item not in wanted
+    actual, expected = _process(declared, seen)["arguments"], list(declared.command)
+    undeclared = [
+        _name(item) or "an argument that is not an option"
+        for item in actual
+        if item not in expected
     ]
-    less = [item for item in wanted if item not in has]
-    wrong = [f"undeclared arguments: {several(more)}"] if more else []
-    wrong += [f"missing arguments: {several(less)}"] if less else []
-    if has != wanted and not wrong:
-        wrong = ["the arguments are in a different order, or some are repeated"]
-    return Judgement(wrong, Observed(len(has), f"{len(has)} arguments of the running process"))
+    missing = [item for item in expected if item not in actual]
+    findings = [f"undeclared arguments: {several(undeclared)}"] if undeclared else []
+    findings += [f"missing arguments: {several(missing)}"] if missing else []
+    if actual != expected and not findings:
+        findings = ["the arguments are in a different order, or some are repeated"]
+    return Judgement(
+        findings, Observed(len(actual), f"{len(actual)} arguments of the running process")
+    )
 
 
 def _name(argument: str) -> str:
+    """Return the name of a JVM option without its value, which may be a secret."""
     return re.split(r"[=:\s]", argument.removeprefix("-XX:"), maxsplit=1)[0][:60]
 
 
 def _flag(arguments: Sequence[str], name: str) -> str:
-    """The last word on a flag of the JVM, as the JVM takes it."""
-    said = [item for item in arguments if re.fullmatch(rf"-XX:[+-]?{name}(=.*)?", item)]
-    return said[-1] if said else ""
+    """Return the last argument that sets a ``-XX`` flag, as the JVM uses that one; empty
+    if none.
+    """
+    matches = [item for item in arguments if re.fullmatch(rf"-XX:[+-]?{name}(=.*)?", item)]
+    return matches[-1] if matches else ""
 
 
 def _lacking(arguments: Sequence[str], flags: Sequence[str]) -> list[str]:
+    """Return a finding for each of the required ``-XX`` flags that is absent or overridden."""
     return [
         f"{flag} is not in effect"
         for flag in flags
@@ -240,13 +251,15 @@ _OPEN = re.compile(
 def dumps(declared: Expected, seen: Seen) -> Judgement:
     process = _process(declared, seen)
     arguments = process["arguments"]
-    wrong = _lacking(arguments, _DUMPS)
+    findings = _lacking(arguments, _DUMPS)
     if process["core"] != ["0", "0"]:
-        wrong.append(f"the process can write a core dump (limits {' '.join(process['core'])})")
-    crash = _flag(arguments, "ErrorFile").partition("=")[2]
-    if not crash.startswith(tuple(f"{folder}/" for folder in declared.roots)):
-        wrong.append("JVM crash reports are written outside the service's folders (-XX:ErrorFile)")
-    return Judgement(wrong, f"{' '.join(_DUMPS)}, core limit {process['core'][0]}")
+        findings.append(f"the process can write a core dump (limits {' '.join(process['core'])})")
+    error_file = _flag(arguments, "ErrorFile").partition("=")[2]
+    if not error_file.startswith(tuple(f"{folder}/" for folder in declared.roots)):
+        findings.append(
+            "JVM crash reports are written outside the service's folders (-XX:ErrorFile)"
+        )
+    return Judgement(findings, f"{' '.join(_DUMPS)}, core limit {process['core'][0]}")
 
 
 @check(
@@ -256,16 +269,16 @@ def dumps(declared: Expected, seen: Seen) -> Judgement:
 )  # fmt: skip
 def attach(declared: Expected, seen: Seen) -> Judgement:
     arguments = _process(declared, seen)["arguments"]
-    wrong = _lacking(arguments, _ATTACH)
-    wrong += [
+    findings = _lacking(arguments, _ATTACH)
+    findings += [
         f"{_name(item)} gives access to the JVM" for item in arguments if _OPEN.fullmatch(item)
     ]
-    return Judgement(wrong, " ".join(_ATTACH))
+    return Judgement(findings, " ".join(_ATTACH))
 
 
-# What the JVM and the dynamic linker heed.
+# Variables through which the JVM or the dynamic linker takes further options or code.
 _ADDING = re.compile(r"JAVA_TOOL_OPTIONS|JDK_JAVA_OPTIONS|_JAVA_OPTIONS|CLASSPATH|LD_.*")
-# The shell's PWD and OLDPWD, and what systemd calls CREDENTIALS_DIRECTORY, are folders.
+# The shell's PWD and OLDPWD and systemd's CREDENTIALS_DIRECTORY hold paths, not secrets.
 _SECRET = re.compile(
     r"(?i)(?!(OLDPWD|PWD|CREDENTIALS_DIRECTORY)$)"
     r".*(pass|pwd|secret|token|credential|private|key$).*"
@@ -279,10 +292,10 @@ _SECRET = re.compile(
 )  # fmt: skip
 def environment(declared: Expected, seen: Seen) -> Judgement:
     names = _process(declared, seen)["environment"]
-    wrong = [
+    findings = [
         f"{name} is set" for name in names if _ADDING.fullmatch(name) or _SECRET.fullmatch(name)
     ]
-    return Judgement(wrong, Observed(len(names), f"{len(names)} environment variables"))
+    return Judgement(findings, Observed(len(names), f"{len(names)} environment variables"))
 
 
 def _is_loopback(address: str) -> bool:
@@ -296,17 +309,17 @@ def _is_loopback(address: str) -> bool:
 def ports(declared: Expected, seen: Seen) -> Judgement:
     expected = {f"tcp/{item.port}" for item in declared.listeners} | declared.ports
     sockets = read(seen["sockets"])
-    wrong = {
+    findings = {
         f"{item['protocol']}/{item['port']} is open (user {item['user']}): stop the process that "
         "listens, or declare the port in evidence_open_ports"
         for item in sockets
         if f"{item['protocol']}/{item['port']}" not in expected
-        # What others of the host talk about among themselves is not the network's.
+        # Other users' loopback sockets are not open to the network.
         and (not _is_loopback(item["address"]) or item["user"] == declared.user)
     }
-    may_be = ", ".join(sorted(expected, key=lambda text: (text[:4], int(text[4:]))))
-    found = Observed(len(sockets), f"{len(sockets)} sockets; allowed ports: {may_be}")
-    return Judgement(sorted(wrong), found)
+    allowed = ", ".join(sorted(expected, key=lambda text: (text[:4], int(text[4:]))))
+    evidence = Observed(len(sockets), f"{len(sockets)} sockets; allowed ports: {allowed}")
+    return Judgement(sorted(findings), evidence)
 
 
 @check(
@@ -315,10 +328,10 @@ def ports(declared: Expected, seen: Seen) -> Judgement:
 )  # fmt: skip
 def redacted(declared: Expected, seen: Seen) -> Judgement:
     _process(declared, seen)
-    wanted, recorded = declared.started_with[_REDACTION], read(seen["started_with"])
-    wrong = (
+    expected, recorded = declared.started_with[_REDACTION], read(seen["started_with"])
+    findings = (
         []
-        if recorded.get(_REDACTION) == wanted
+        if recorded.get(_REDACTION) == expected
         else ["the process does not redact its log, or uses other rules"]
     )
-    return Judgement(wrong, f"rules {wanted[:16]}")
+    return Judgement(findings, f"rules {expected[:16]}")

@@ -1,7 +1,8 @@
-"""What only a test can show, and only where a broker may crash: see `strongbox help verify`.
+"""Canary and crash tests, for clusters whose brokers may crash: see `strongbox help verify`.
 
-Canaries go through the cluster while every host listens on the network. Then one broker after the
-other runs out of memory and crashes, and every host is searched for what it should not hold.
+Canary messages go through the cluster while every host captures network traffic. Then each broker
+in turn runs out of memory and crashes, and every host is searched for plaintext canaries and memory
+dumps.
 """
 
 from __future__ import annotations
@@ -30,17 +31,17 @@ from strongbox.roles.evidence import judge
 from strongbox.roles.evidence.model import Answer, Check, CouldNotLook, Expected, Judgement, Outcome
 
 _MESSAGES = 200
-_LISTEN_S, _READ_S = 1800, 300  # at most; a slow host takes its time to start Java
+_LISTEN_S, _READ_S = 1800, 300  # timeouts; a slow host needs a long time to start Java
 _PROGRAM = (Path(__file__).parent / "probes" / "prove.py").read_text()
-# Where something that leaves a process would land, beside the service's own folders.
+# Where data that leaks from a process would end up, apart from the service's own folders.
 _FOLDERS = (
     "/var/log", "/var/tmp", "/tmp", "/var/lib/systemd/coredump", "/var/crash",  # noqa: S108
     "/root", "/home", "/run", "/dev/shm",  # noqa: S108
 )  # fmt: skip
-# Where to look when a step fails.
+# Troubleshooting hints for a failed step.
 _BROKER_LOG = "see `journalctl -u kafka` there"
 _RAW_SOCKETS = "check that root may open raw sockets there"
-# What each mode of the probe does, and where to look when it fails.
+# For error messages: the description and the troubleshooting hint of each mode of the probe.
 _MODES = {
     "network": ("capture network traffic", _RAW_SOCKETS),
     "trace": ("test ptrace attach to the broker", "check that python3 runs there as root"),
@@ -78,13 +79,13 @@ CHECKS = (NETWORK, DISKS, FILES, DUMPS, TRACE)
 
 @dataclass(frozen=True)
 class Crashing:
-    """A broker that may crash.
+    """A broker to be crashed, with the means to do so safely.
 
-    :param gate: raises when the cluster cannot spare it now.
-    :param ready: shell command that succeeds once it is in sync again.
-    :param timeout_s: seconds after which it counts as not coming back.
-    :param forbidden: why it may not crash in this run, one line each.
-    :param leads: whether it leads the others.
+    :param gate: the health check, which raises an error if the broker cannot be stopped safely now.
+    :param ready: a shell command that succeeds once the broker is in sync again.
+    :param timeout_s: how long to wait for the broker to get back in sync.
+    :param forbidden: the reasons why it must not be crashed in this run, one line each.
+    :param leads: returns whether the broker is the leader, which is crashed last.
     """
 
     gate: Callable[[], None]
@@ -95,10 +96,10 @@ class Crashing:
 
 
 def run(of: str, step: str, script: str, stdin: str = "", hint: str = _BROKER_LOG) -> list[str]:
-    """What a script prints on a host, which it runs on as root; nothing of it is shown.
+    """Run a script as root on the host `of` and return its output lines, without logging either.
 
     :param step: what the script does, to follow "could not" in an error.
-    :param hint: where to look when it fails.
+    :param hint: troubleshooting advice for that error.
     """
     try:
         return run_hidden(inventory.get_host(of), script, stdin).splitlines()
@@ -107,18 +108,21 @@ def run(of: str, step: str, script: str, stdin: str = "", hint: str = _BROKER_LO
 
 
 def _probe(of: str, mode: str, question: Mapping[str, Any], canary: str) -> dict[str, Any]:
-    words = ["python3", "-I", "-c", _PROGRAM, mode, json.dumps(question)]
+    """Run `probes/prove.py` in the given mode on the host `of`, and return its result."""
+    argv = ["python3", "-I", "-c", _PROGRAM, mode, json.dumps(question)]
     step, hint = _MODES[mode]
-    return dict(json.loads(run(of, step, shlex.join(words), canary, hint)[-1]))
+    return dict(json.loads(run(of, step, shlex.join(argv), canary, hint)[-1]))
 
 
 def prove(hosts: Mapping[str, Expected], brokers: Mapping[str, Crashing]) -> list[Answer]:
-    """Answers of all hosts. Brokers crash one at a time, and only when the cluster can spare them.
+    """Run the canary and crash tests, and return the answers for all hosts.
 
-    :raises CouldNotLook: when a broker may not crash, or the canaries did not get through the
+    Brokers crash one at a time, each after a health check. The canary topic is deleted afterwards.
+
+    :raises CouldNotLook: if a broker must not be crashed, or the canaries did not get through the
         cluster.
     """
-    # Here and not only before the run, as a deploy can call this from anywhere.
+    # Checked again here, as a custom deploy can call this without the checks before the run.
     forbidden = [line for broker in brokers.values() for line in broker.forbidden]
     if options().dry:
         forbidden.append(
@@ -131,7 +135,7 @@ def prove(hosts: Mapping[str, Expected], brokers: Mapping[str, Crashing]) -> lis
     try:
         return _prove(hosts, brokers, topic)
     finally:
-        # A topic that is left costs little, and must not hide what was found.
+        # A leftover topic costs little, and a failure to delete it must not hide the results.
         with suppress(CouldNotLook):
             run(
                 first,
@@ -143,26 +147,27 @@ def prove(hosts: Mapping[str, Expected], brokers: Mapping[str, Crashing]) -> lis
 def _prove(
     hosts: Mapping[str, Expected], brokers: Mapping[str, Crashing], topic: str
 ) -> list[Answer]:
+    """Send the canaries, crash each broker in turn, then search all hosts for leaks."""
     canary, began = f"canary-{secrets.token_hex(16)}", time.monotonic()
-    found: list[Answer] = []
+    answers: list[Answer] = []
     crashed = set()
     logger.info("--> Sending canary messages while every host captures network traffic")
-    heard = _listen(hosts, min(brokers), topic, canary)
+    captures = _listen(hosts, min(brokers), topic, canary)
     for name in hosts:
-        found += judge.answered(NETWORK, name, partial(_heard, heard[name]))
+        answers += judge.answered(NETWORK, name, partial(_heard, captures[name]))
     turns = foretold(Server(name, leads=item.leads()) for name, item in brokers.items())
     for (name,) in turns:
         broker = brokers[name]
         logger.info(f"--> {name}: testing ptrace attach, out of memory and crash")
-        found += judge.answered(TRACE, name, partial(_traced, name, hosts[name].user))
+        answers += judge.answered(TRACE, name, partial(_traced, name, hosts[name].user))
         problem = _crashed(name, broker)
         if problem:
-            found.append(Answer(DUMPS, name, Outcome.UNKNOWN, (problem,)))
+            answers.append(Answer(DUMPS, name, Outcome.UNKNOWN, (problem,)))
             break
         crashed.add(name)
-    # After a broker that did not come back, no other one is touched.
-    tested = {item.host for item in found if item.check is TRACE}
-    found += [
+    # Once a broker fails its test, the remaining ones are not touched.
+    tested = {item.host for item in answers if item.check is TRACE}
+    answers += [
         Answer(check, name, Outcome.UNKNOWN, ("not tested, as the test of another broker failed",))
         for name in brokers
         for check in (TRACE, DUMPS)
@@ -170,41 +175,41 @@ def _prove(
     ]
     logger.info("--> Searching every disk, log and temporary file")
     for name, declared in hosts.items():
-        found += _searched(declared, canary, began, name in crashed)
-    return found
+        answers += _searched(declared, canary, began, name in crashed)
+    return answers
 
 
 def _listen(hosts: Mapping[str, Expected], first: str, topic: str, canary: str) -> dict[str, Any]:
-    """What each host heard while messages were written, copied and read."""
-    last = f"last-{secrets.token_hex(16)}"
-    # Of this run alone: what a killed one has left to listen goes on for a while.
+    """Produce and consume canaries while all hosts capture packets. Return each host's result."""
+    end_marker = f"last-{secrets.token_hex(16)}"
+    # Unique to this run, because the capture of a killed run continues for a while.
     ready = f"/run/{topic}"
-    question = {"ready": ready, "last": last, "seconds": _LISTEN_S}
+    question = {"ready": ready, "last": end_marker, "seconds": _LISTEN_S}
 
-    def listen(name: str) -> dict[str, Any]:
+    def capture(name: str) -> dict[str, Any]:
         try:
             return _probe(name, "network", question, canary)
         except CouldNotLook as error:
             return {"error": str(error)}
         except Exception as error:
-            # Whatever ended the capture, it is told with the others'.
-            why = str(error) or type(error).__name__
-            return {"error": f"could not capture network traffic on {name}: {why}; run again"}
+            # Report any failure of this capture together with the other hosts' results.
+            reason = str(error) or type(error).__name__
+            return {"error": f"could not capture network traffic on {name}: {reason}; run again"}
 
-    listening = {name: gevent.spawn(listen, name) for name in hosts}
+    captures = {name: gevent.spawn(capture, name) for name in hosts}
     wait = f"for i in $(seq 300); do test -e {ready} && exit; sleep 0.2; done; exit 1"
     for name in hosts:
         try:
             run(name, "start the packet capture within 60 s", wait, hint=_RAW_SOCKETS)
         except CouldNotLook as error:
-            said = listening[name].value or {}
-            raise CouldNotLook(str(said.get("error", error))) from None
-    copies = min(3, sum(item.broker is not None for item in hosts.values()))
+            result = captures[name].value or {}
+            raise CouldNotLook(str(result.get("error", error))) from None
+    replicas = min(3, sum(item.broker is not None for item in hosts.values()))
     run(
         first,
         f"create the canary topic {topic}",
         f"kafka-cli topics --create --if-not-exists --topic {topic} --partitions 3 "
-        f"--replication-factor {copies}",
+        f"--replication-factor {replicas}",
     )
     messages = "".join(f"{canary} {number}\n" for number in range(_MESSAGES))
     run(
@@ -213,35 +218,37 @@ def _listen(hosts: Mapping[str, Expected], first: str, topic: str, canary: str) 
         f"kafka-cli console-producer --topic {topic}",
         messages,
     )
-    read = run(
+    consumed = run(
         first,
         "consume the canary messages",
         f"kafka-cli console-consumer --topic {topic} --from-beginning --max-messages {_MESSAGES} "
         f"--timeout-ms {_READ_S * 1000} 2>/dev/null",
     )
-    if sum(canary in line for line in read) != _MESSAGES:
+    if sum(canary in line for line in consumed) != _MESSAGES:
         raise CouldNotLook(
             f"not all canary messages could be consumed from topic {topic} on {first}: check that "
             "all brokers are running and in sync, then run again"
         )
-    # One host tells all others, and another tells that one.
+    # End each capture with a marker from another host: the first sends to all others, and the
+    # second to the first.
     names = list(hosts)
     for name in names:
         other = next(item for item in names if item != name)
-        say = (
+        send_marker = (
             "import socket,sys; socket.socket(socket.AF_INET, socket.SOCK_DGRAM)"
             ".sendto(sys.argv[1].encode(), (sys.argv[2], 9))"
         )
         run(
             other,
             f"send the UDP packet that ends {name}'s capture",
-            shlex.join(["python3", "-I", "-c", say, last, hosts[name].hostname]),
+            shlex.join(["python3", "-I", "-c", send_marker, end_marker, hosts[name].hostname]),
             hint=f"check that {hosts[name].hostname} resolves there and UDP port 9 is allowed",
         )
-    return {name: greenlet.get() for name, greenlet in listening.items()}
+    return {name: greenlet.get() for name, greenlet in captures.items()}
 
 
 def _heard(said: Mapping[str, Any]) -> Judgement:
+    """Check that a host's packet capture is complete and has no plaintext canary."""
     if "error" in said:
         raise CouldNotLook(str(said["error"]))
     if not said["complete"]:
@@ -249,22 +256,24 @@ def _heard(said: Mapping[str, Any]) -> Judgement:
             "the packet that ends the capture did not arrive: allow UDP to port 9 between the "
             "hosts, then run again"
         )
-    wrong = [f"{said['canary']} packets contain messages in plaintext"] if said["canary"] else []
+    findings = [f"{said['canary']} packets contain messages in plaintext"] if said["canary"] else []
     captured = f"{said['packets']} packets captured, including a plaintext control packet"
-    return Judgement(wrong, Observed(said["packets"], captured))
+    return Judgement(findings, Observed(said["packets"], captured))
 
 
 def _traced(name: str, user: str) -> Judgement:
+    """Check that neither ``nobody`` nor the service's user can attach to the broker's process."""
     (pid,) = run(name, "read the broker's process ID", "systemctl show -P MainPID kafka")
     if not int(pid):
         raise CouldNotLook(f"the broker is not running on {name}: start it, then run again")
-    said = _probe(name, "trace", {"pid": int(pid), "users": ["nobody", user]}, "")
-    wrong = [f"user {item} can attach to the process" for item, can in said.items() if can]
-    return Judgement(wrong, Observed(len(said), f"tried as {', '.join(said)}"))
+    can_attach = _probe(name, "trace", {"pid": int(pid), "users": ["nobody", user]}, "")
+    findings = [f"user {item} can attach to the process" for item, can in can_attach.items() if can]
+    return Judgement(findings, Observed(len(can_attach), f"tried as {', '.join(can_attach)}"))
 
 
-# Too small for the cleaner's buffer, which a broker makes while it starts. The operator may have
-# declared a smaller one, or none.
+# The heap is too small for the log cleaner's buffer, which a broker allocates at startup. The
+# cleaner's settings are overridden, as the operator may have declared a smaller buffer or no
+# cleaner.
 _OUT_OF_MEMORY = """set -eu
 drop=/run/systemd/system/kafka.service.d; mkdir -p $drop
 trap 'rm -rf $drop; systemctl daemon-reload' EXIT
@@ -279,13 +288,16 @@ for i in $(seq 600); do
     case $(systemctl show -P ActiveState kafka) in failed) break ;; esac; sleep 0.5
 done
 systemctl show -P ExecMainStatus kafka"""
-# Java takes it for a fault of its own, writes its crash report and aborts.
+# The JVM treats SIGSEGV as its own crash: it writes a crash report and aborts.
 _CRASH = "kill -SEGV $(systemctl show -P MainPID kafka)"
 
 
 def _crashed(name: str, broker: Crashing) -> str:
-    """Why the broker did not run out of memory, crash and come back; empty when it did."""
-    back = (
+    """Make a broker run out of memory and then crash, waiting each time until it is in sync again.
+
+    Return the reason if a step failed, or an empty string.
+    """
+    wait_in_sync = (
         f"end=$(({UPTIME} + {broker.timeout_s})); until {broker.ready}; do "
         f"[ {UPTIME} -lt $end ] || exit 1; sleep 1; done"
     )
@@ -296,7 +308,7 @@ def _crashed(name: str, broker: Crashing) -> str:
         run(
             name,
             f"{rejoin} after the out-of-memory test",
-            f"systemctl reset-failed kafka; systemctl restart kafka; {back}",
+            f"systemctl reset-failed kafka; systemctl restart kafka; {wait_in_sync}",
         )
         if status != "3":
             return (
@@ -304,60 +316,70 @@ def _crashed(name: str, broker: Crashing) -> str:
                 "-u kafka"
             )
         broker.gate()
-        run(name, f"{rejoin} after the crash test", f"{_CRASH}; sleep 1; {back}")
+        run(name, f"{rejoin} after the crash test", f"{_CRASH}; sleep 1; {wait_in_sync}")
     except (CouldNotLook, PyinfraError) as error:
         return str(error)
     return ""
 
 
 def _searched(declared: Expected, canary: str, began: float, crashed: bool) -> Iterator[Answer]:
+    """Search a host's files, journal and raw disks for canaries and dumps, and yield the answers.
+
+    :param began: the monotonic time at which the tests began.
+    :param crashed: whether the host's broker was crashed.
+    """
     name = declared.name
     logs = [f"{root}/{folder}" for root in declared.roots for folder in ("logs", "tmp")]
     folders = [*_FOLDERS, *logs]
-    said: dict[str, Any] = {}
+    file_search: dict[str, Any] = {}
 
-    def files() -> Judgement:
-        # The host's own clock is that of its journal and files.
+    def check_files() -> Judgement:
+        # Pass a duration, because the journal and files have the times of the host's own clock.
         ago = int(time.monotonic() - began) + 1
-        said.update(_probe(name, "files", {"folders": folders, "ago": ago}, canary))
+        file_search.update(_probe(name, "files", {"folders": folders, "ago": ago}, canary))
         return Judgement(
-            [f"canary found in {path}" for path in said["holding"]],
-            Observed(said["read"], f"the journal and {said['read']} files in {', '.join(folders)}"),
-            [] if said["journal"] else ["the journal could not be read"],
+            [f"canary found in {path}" for path in file_search["holding"]],
+            Observed(
+                file_search["read"],
+                f"the journal and {file_search['read']} files in {', '.join(folders)}",
+            ),
+            [] if file_search["journal"] else ["the journal could not be read"],
         )
 
-    def dumps() -> Judgement:
-        if not said:
+    def check_dumps() -> Judgement:
+        if not file_search:
             raise CouldNotLook(
                 "the host's files could not be searched for dumps: see the result of proof.files "
                 "for the cause"
             )
-        wrong = [f"{path} was left behind" for path in said["dumps"]]
-        return Judgement(wrong, Observed(said["read"], f"the names of {said['read']} files"))
+        findings = [f"{path} was left behind" for path in file_search["dumps"]]
+        return Judgement(
+            findings, Observed(file_search["read"], f"the names of {file_search['read']} files")
+        )
 
-    def disks() -> Judgement:
-        found = _probe(name, "disks", {"holding": declared.folders}, canary)
-        if not found["disks"]:
+    def check_disks() -> Judgement:
+        disk_search = _probe(name, "disks", {"holding": declared.folders}, canary)
+        if not disk_search["disks"]:
             raise CouldNotLook(
                 "the host has no disk of its own that could be read, as in a container: run "
                 "`strongbox prove` on hosts with block devices"
             )
-        if crashed and not found["inside"]:
+        if crashed and not disk_search["inside"]:
             raise CouldNotLook(
                 "the search is inconclusive: it finds no canary in the broker's data directory "
                 "either, so this broker may hold no replica of the canary topic; run again"
             )
-        wrong = [
+        findings = [
             f"canary found {count} times on {disk}"
-            for disk, count in found["disks"].items()
+            for disk, count in disk_search["disks"].items()
             if count
         ]
-        return Judgement(wrong, f"{', '.join(found['disks'])} read in full")
+        return Judgement(findings, f"{', '.join(disk_search['disks'])} read in full")
 
-    yield from judge.answered(FILES, name, files)
+    yield from judge.answered(FILES, name, check_files)
     if crashed:
-        yield from judge.answered(DUMPS, name, dumps)
+        yield from judge.answered(DUMPS, name, check_dumps)
     if declared.guard:
-        yield from judge.answered(DISKS, name, disks)
+        yield from judge.answered(DISKS, name, check_disks)
     else:
         yield Answer(DISKS, name, Outcome.OFF, ("volumes_unencrypted = True",))

@@ -1,4 +1,4 @@
-"""A verification put into words: for the terminal, for programs and for an auditor's file."""
+"""Renders a verification's report for the terminal, as JSON and as HTML, and stores it."""
 
 from __future__ import annotations
 
@@ -46,8 +46,11 @@ _WORDS = {
 
 
 def visible(text: str) -> str:
-    """With escapes for all that does not print. A service names the files in its folders, and such
-    a name could hide a finding, command a terminal, or have no encoding."""
+    """Return the text with all unprintable characters escaped.
+
+    A service chooses the file names in its folders, and such a name could hide a finding, control a
+    terminal or be impossible to encode.
+    """
     return "".join(
         letter if letter.isprintable() else letter.encode("unicode_escape").decode()
         for letter in text
@@ -56,7 +59,7 @@ def visible(text: str) -> str:
 
 @dataclass(frozen=True)
 class Line:
-    """The same words about several hosts."""
+    """One line of evidence, with all hosts and checks that reported it."""
 
     text: str
     hosts: tuple[str, ...]
@@ -65,7 +68,7 @@ class Line:
 
 @dataclass(frozen=True)
 class Claim:
-    """A check with its answers, the worst first."""
+    """A check with its answers from all hosts, the worst first."""
 
     check: Check
     answers: tuple[Answer, ...]
@@ -76,13 +79,13 @@ class Claim:
 
     @property
     def holding(self) -> str:
-        """On how many hosts it holds, of how many."""
+        """The number of hosts on which the check passed, as text such as "2 of 3"."""
         holds = sum(answer.outcome is Outcome.HOLDS for answer in self.answers)
         return f"{holds} of {len({answer.host for answer in self.answers})}"
 
     @property
     def settings(self) -> list[str]:
-        """The settings that switch it off on any host."""
+        """The settings that switch the check off on any host."""
         off = (answer for answer in self.answers if answer.outcome is Outcome.OFF)
         return [*dict.fromkeys(line for answer in off for line in answer.evidence)]
 
@@ -92,7 +95,7 @@ class Claim:
 
     @property
     def ran(self) -> bool:
-        """Whether any part of it was evaluated, or was meant to be."""
+        """Whether any part of the check was enabled on any host, even if its outcome is unknown."""
         return not self.is_off_everywhere or any(answer.remainder for answer in self.answers)
 
     def as_data(self) -> dict[str, object]:
@@ -109,16 +112,17 @@ class Claim:
 
 @dataclass(frozen=True)
 class Report:
-    """
-    :param versions: what runs, by the name of the software, with the hosts that have it.
-    :param weaker: weaker choices that settings permit, with the hosts.
-    :param accepted: the reasons for them, and their last days, by the setting.
-    :param texts: that it is grouped by: keys of `requirements.TEXTS`.
-    :param manifest: SHA-256 of files as they lie on hosts, by path and digest, with the hosts.
-    :param left_out: hosts of the cluster that it says nothing of.
+    """The results of one verification of a cluster.
+
+    :param versions: the hosts that run each version, by software name and version.
+    :param weaker: each weaker setting in use, with its hosts.
+    :param accepted: the reason and expiry date of each accepted weaker setting, by its name.
+    :param texts: the compliance frameworks to group by, as keys of `requirements.TEXTS`.
+    :param manifest: the hosts that have each managed file, by path and observed SHA-256.
+    :param left_out: hosts of the cluster that the report does not cover.
     :param uninspected: those of ``hosts`` that could not be inspected.
-    :param short_of: by the code of a requirement, the settings that ask for less than it does.
-    :param strongbox: the version that has checked all this.
+    :param short_of: by requirement code, the settings that fall short of the requirement.
+    :param strongbox: the version of strongbox that ran the checks.
     """
 
     cluster: str
@@ -146,29 +150,33 @@ class Report:
         left_out: Sequence[str] = (),
         first_listed: FirstListed | None = None,
     ) -> Report:
-        """With everything that hosts said made visible."""
+        """Build a report from the hosts' results, escaping all text that came from a host."""
         versions: dict[str, dict[str, list[str]]] = {}
         weaker: dict[str, list[str]] = {}
         manifest: dict[tuple[str, str], list[str]] = {}
         short_of: dict[str, list[str]] = {}
-        for name, item in sorted(declared.items()):
-            for code, settings in item.short_of.items():
+        for name, expected in sorted(declared.items()):
+            for code, settings in expected.short_of.items():
                 short_of.setdefault(code, []).extend(settings)
-            for choice in item.weaker:
+            for choice in expected.weaker:
                 weaker.setdefault(choice, []).append(name)
-            seen = looked[name].host or {}
-            for software, release in seen.get("versions", {}).items():
+            observed = looked[name].host or {}
+            for software, release in observed.get("versions", {}).items():
                 by_version = versions.setdefault(visible(software), {})
                 by_version.setdefault(visible(release), []).append(name)
-            for path, state in seen.get("paths", {}).items():
-                # In place of the paths there can be an error.
+            for path, state in observed.get("paths", {}).items():
+                # The probe may have returned an error in place of the paths.
                 if isinstance(state, PathState) and state.sha256:
                     digest = visible(state.sha256)
                     manifest.setdefault((visible(path), digest), []).append(name)
         versions.pop("error", None)
-        told = tuple(
-            replace(it, evidence=tuple(map(visible, it.evidence)), remainder=visible(it.remainder))
-            for it in answers
+        escaped = tuple(
+            replace(
+                answer,
+                evidence=tuple(map(visible, answer.evidence)),
+                remainder=visible(answer.remainder),
+            )
+            for answer in answers
         )
         first = next(iter(declared.values()))
         listings = {name: Listing(gaps=("the host was left out",)) for name in left_out}
@@ -179,7 +187,7 @@ class Report:
             listings, first.cryptoperiods, first_listed or {}, time.date(), visible
         )
         return Report(
-            cluster, time, tuple(sorted(declared)), told, versions, weaker,
+            cluster, time, tuple(sorted(declared)), escaped, versions, weaker,
             dict(sorted(manifest.items())), left_out, first.accepted, first.texts,
             [name for name in sorted(declared) if looked[name].host is None], short_of,
             inventory=inventory,
@@ -196,7 +204,7 @@ class Report:
 
     @property
     def totals(self) -> str:
-        """How many checks have each outcome."""
+        """A line with the number of hosts, and of checks with each outcome."""
         parts = [
             f"{count} {word}" for outcome, word in _WORDS.items() if (count := self.count(outcome))
         ]
@@ -206,23 +214,26 @@ class Report:
 
     @property
     def _stored_verdict(self) -> str:
-        """The headline in the words that ``report.json`` has always had: scripts may compare it."""
+        """The headline in the original wording of ``report.json``, which scripts may compare."""
         passed = "every claim holds"
         partly = sum(claim.ran and claim.outcome is Outcome.OFF for claim in self.claims)
-        if partly and not self.weaker:  # a weaker choice qualifies it already
+        if partly and not self.weaker:  # with a weaker setting the headline is already qualified
             passed += f", but {partly} {'is' if partly == 1 else 'are'} switched off in part"
         return self._summary(passed, "not every claim could be checked", "weaker choice")
 
     def _summary(self, passed: str, unknown: str, setting: str) -> str:
-        found, weaker = len(self.lines(Outcome.FINDING)), len(self.weaker)
-        words = [counted(found, "finding")] if found else []
+        """Return the one-line result, using the given wording for a pass, unknowns and weaker
+        settings.
+        """
+        findings, weaker = len(self.lines(Outcome.FINDING)), len(self.weaker)
+        parts = [counted(findings, "finding")] if findings else []
         if self.verdict == COULD_NOT_TELL:
-            words.append(unknown)
+            parts.append(unknown)
         if self.verdict == CLEAN:
-            words.append(passed)
-            words += [f"but {counted(weaker, setting)}"] if weaker else []
-        words += [f"without {' '.join(self.left_out)}"] if self.left_out else []
-        return ", ".join(words)
+            parts.append(passed)
+            parts += [f"but {counted(weaker, setting)}"] if weaker else []
+        parts += [f"without {' '.join(self.left_out)}"] if self.left_out else []
+        return ", ".join(parts)
 
     @property
     def colour(self) -> str:
@@ -232,24 +243,24 @@ class Report:
 
     @cached_property
     def claims(self) -> list[Claim]:
-        """Those that do not hold first."""
+        """Each check with its answers, the worst outcome first."""
         by_check: dict[Check, list[Answer]] = {}
         for answer in self.answers:
             by_check.setdefault(answer.check, []).append(answer)
         order = list(Outcome)
-        found = [
+        summaries = [
             Claim(check, tuple(sorted(items, key=lambda item: order.index(item.outcome))))
             for check, items in by_check.items()
         ]
-        return sorted(found, key=lambda claim: (order.index(claim.outcome), claim.check.id))
+        return sorted(summaries, key=lambda claim: (order.index(claim.outcome), claim.check.id))
 
     @cached_property
     def requirements(self) -> dict[str, list[Shown]]:
-        """What the claims of this report are evidence of, by text."""
+        """The compliance requirements for which the report has evidence, by framework."""
         return shown(self.texts, (claim.check for claim in self.claims))
 
     def codes(self, check: Check) -> list[str]:
-        """Of the requirements that it is evidence of."""
+        """Return the codes of the compliance requirements for which a check is evidence."""
         return [
             item.code
             for items in self.requirements.values()
@@ -263,13 +274,16 @@ class Report:
         A requirement is about the cluster, so it is unknown at best when hosts were left out.
         """
         best = Outcome.UNKNOWN if self.left_out else Outcome.HOLDS
-        found = []
-        for item in requirements:
-            off = [Outcome.OFF] if self.short_of.get(item.code) else []
-            found.append(worst([best, *off, *(claim.outcome for claim in self.claims_of(item))]))
-        return found
+        results = []
+        for requirement in requirements:
+            off = [Outcome.OFF] if self.short_of.get(requirement.code) else []
+            results.append(
+                worst([best, *off, *(claim.outcome for claim in self.claims_of(requirement))])
+            )
+        return results
 
     def claims_of(self, requirement: Shown) -> list[Claim]:
+        """Return the checks, with their answers, that are evidence for a requirement."""
         return [claim for claim in self.claims if claim.check in requirement.checks]
 
     def settings_of(self, requirement: Shown) -> list[str]:
@@ -280,19 +294,22 @@ class Report:
     @property
     def switched_off(self) -> dict[str, list[Check]]:
         """The checks that each setting switches off."""
-        found: dict[str, list[Check]] = {}
+        by_setting: dict[str, list[Check]] = {}
         for claim in self.claims:
             for setting in claim.settings:
-                found.setdefault(setting, []).append(claim.check)
-        return dict(sorted(found.items()))
+                by_setting.setdefault(setting, []).append(claim.check)
+        return dict(sorted(by_setting.items()))
 
     def why(self, choice: str) -> Mapping[str, str]:
-        """The declared reason for a weaker choice, and its last day."""
+        """Return the declared reason and expiry date of a weaker setting; empty if it has none."""
         return self.accepted.get(setting_of(choice), {})
 
     def lines(self, outcome: Outcome) -> list[Line]:
-        """What was found, or why something could not be told: each in one line."""
-        # A finding belongs to its check; a host that is down is one reason for many.
+        """Return the evidence for one outcome, with identical text merged across hosts
+        and checks.
+        """
+        # Group findings by check, and other outcomes by host: a host that is down makes many checks
+        # unknown for one reason.
         grouped: dict[tuple[str, object], list[Answer]] = {}
         for answer in self.answers:
             if answer.outcome is outcome:
@@ -313,6 +330,7 @@ class Report:
 
     @property
     def holding(self) -> int:
+        """The number of checks that passed on all their hosts."""
         return self.count(Outcome.HOLDS)
 
     @cached_property
@@ -332,7 +350,7 @@ class Report:
                 "versions": self.versions,
                 "weaker_by_setting": self.weaker,
                 "accepted": self.accepted,
-                # Scripts expect in "claims" what it has always had: the checks that ran.
+                # For compatibility with scripts, "claims" has only the checks that ran.
                 "claims": [it.as_data() for it in self.claims if it.ran],
                 "switched_off": [it.as_data() for it in self.claims if not it.ran],
                 "requirements": [
@@ -359,9 +377,9 @@ class Report:
         )
 
     def as_html(self, digest: str) -> str:
-        """One page that needs nothing else.
+        """Render the report as one self-contained HTML page.
 
-        :param digest: SHA-256 of the same report as JSON.
+        :param digest: the SHA-256 of the same report as JSON.
         """
         return page(
             "report.html.j2",
@@ -373,11 +391,12 @@ class Report:
         )
 
     def names(self, hosts: Sequence[str]) -> str:
+        """Return the host names separated by spaces, or "all hosts"."""
         return "all hosts" if len(hosts) == len(self.hosts) > 1 else " ".join(hosts)
 
 
 def page(template: str, **values: object) -> str:
-    """Of ``templates/``; whatever is put in, none of it is taken for HTML."""
+    """Render a template from ``templates/``, with HTML escaping of all values."""
     templates = Environment(
         loader=FileSystemLoader(Path(__file__).parent / "templates"),
         undefined=StrictUndefined,
@@ -390,36 +409,36 @@ def page(template: str, **values: object) -> str:
 
 
 def show(report: Report, console: Console, every: bool = False) -> None:
-    """Findings, what could not be told, what settings permit, and claims that do not hold.
+    """Print the findings, unknown results, weaker settings and failed checks to the console.
 
-    :param every: all claims.
+    :param every: list all checks, not only the failed ones.
     """
 
-    def table(title: str, style: str, rows: Iterable[tuple[str | Text, ...]]) -> None:
-        found = list(rows)
-        if not found:
+    def print_table(title: str, style: str, rows: Iterable[tuple[str | Text, ...]]) -> None:
+        all_rows = list(rows)
+        if not all_rows:
             return
         console.print(f"\n[bold {style}]{title}[/]")
-        made = Table(show_header=False, box=None, pad_edge=False, padding=(0, 2, 0, 0))
-        for row in found:
+        grid = Table(show_header=False, box=None, pad_edge=False, padding=(0, 2, 0, 0))
+        for row in all_rows:
             # A bare string would be read as markup.
-            made.add_row(*(Text(cell) if isinstance(cell, str) else cell for cell in row))
-        console.print(made)
+            grid.add_row(*(Text(cell) if isinstance(cell, str) else cell for cell in row))
+        console.print(grid)
 
-    table("findings", "red", (
+    print_table("findings", "red", (
         (line.checks[0].id, report.names(line.hosts), line.text)
         for line in report.lines(Outcome.FINDING)
     ))  # fmt: skip
-    table("unknown", "yellow", (
+    print_table("unknown", "yellow", (
         (line.checks[0].id if len(line.checks) == 1 else f"{len(line.checks)} checks",
          report.names(line.hosts), line.text)
         for line in report.lines(Outcome.UNKNOWN)
     ))  # fmt: skip
-    table("ignored dates", "yellow", ((line,) for line in report.inventory.ignored_dates))
-    table("weaker settings", "yellow", (
+    print_table("ignored dates", "yellow", ((line,) for line in report.inventory.ignored_dates))
+    print_table("weaker settings", "yellow", (
         (report.names(hosts), choice) for choice, hosts in report.weaker.items()
     ))  # fmt: skip
-    table("switched off", "default", (
+    print_table("switched off", "default", (
         (setting, " ".join(check.id for check in checks))
         for setting, checks in report.switched_off.items()
     ))  # fmt: skip
@@ -429,7 +448,7 @@ def show(report: Report, console: Console, every: bool = False) -> None:
         Outcome.UNKNOWN: ("?", "yellow"),
         Outcome.OFF: ("-", "yellow"),
     }
-    table("checks" if every else "failed checks", "default", (
+    print_table("checks" if every else "failed checks", "default", (
         (Text.assemble(marks[claim.outcome], f" {claim.check.id}"), claim.check.claim,
          claim.holding if every else f"passed on {claim.holding}")
         for claim in sorted(report.claims, key=lambda claim: claim.check.id)
@@ -446,24 +465,24 @@ def show(report: Report, console: Console, every: bool = False) -> None:
 
 
 def write(report: Report, folder: str) -> Path:
-    """Keeps the report as a page and as JSON, with their digests beside them.
+    """Write the report as JSON, HTML and CBOM, with their checksums, to a new folder.
 
     :return: the folder of this report.
     """
-    place = Path(folder) / report.cluster / f"{report.time:%Y-%m-%dT%H%M%SZ}"
-    # A run that is killed leaves no half of a report, which others would ask about.
-    new = place.with_name(f".{place.name}")
-    new.mkdir(mode=0o700, parents=True, exist_ok=True)
+    report_dir = Path(folder) / report.cluster / f"{report.time:%Y-%m-%dT%H%M%SZ}"
+    # Write to a hidden folder first, so that a killed run leaves no partial report.
+    staging_dir = report_dir.with_name(f".{report_dir.name}")
+    staging_dir.mkdir(mode=0o700, parents=True, exist_ok=True)
     data = report.as_json().encode()
     digest = hashlib.sha256(data).hexdigest()
     html = report.as_html(digest).encode()
     sums = ""
     for name, content in {"report.json": data, "report.html": html, CBOM: report.cbom}.items():
-        files.write(new / name, content)
+        files.write(staging_dir / name, content)
         sums += f"{hashlib.sha256(content).hexdigest()}  {name}\n"
-    files.write(new / SUMS, sums.encode())
-    if place.exists():  # another one ended in the same second
-        shutil.rmtree(place)
-    new.replace(place)
-    files.sync_folder(place.parent)
-    return place
+    files.write(staging_dir / SUMS, sums.encode())
+    if report_dir.exists():  # another run ended in the same second
+        shutil.rmtree(report_dir)
+    staging_dir.replace(report_dir)
+    files.sync_folder(report_dir.parent)
+    return report_dir

@@ -1,7 +1,7 @@
-"""What auditors ask for, as far as a check is evidence of it.
+"""The requirements of compliance frameworks, and their mapping to checks.
 
-A check is cited only where what it looks at is what the requirement demands. The words are ours;
-the texts themselves decide. `docs/verify.md` says which editions were read.
+A check is cited only if it tests what the requirement demands. The titles are our paraphrases; the
+frameworks' own wording is authoritative. `docs/verify.md` lists the editions used.
 """
 
 from __future__ import annotations
@@ -20,7 +20,7 @@ NIS2 = "NIS2, Directive (EU) 2022/2555"
 ISO = "ISO/IEC 27001:2022, annex A"
 SOC = "SOC 2, trust services criteria of 2017"
 
-#: What `evidence_requirements` calls them.
+#: The documents of each compliance framework, by its name in `evidence_requirements`.
 TEXTS: dict[str, tuple[str, ...]] = {
     "pci-dss": (PCI,),
     "hipaa": (HIPAA,),
@@ -33,11 +33,12 @@ TEXTS: dict[str, tuple[str, ...]] = {
 
 
 class Requirement(NamedTuple):
-    """
-    :param text: that it is of.
-    :param beyond: what it also demands, and no claim shows.
-    :param like: other requirements, and claims by id, whose evidence is evidence of it too: so a
-        further text needs no change in any claim.
+    """One requirement (control) of a compliance framework.
+
+    :param text: the full name of the framework's document.
+    :param beyond: the part of the requirement that no check covers.
+    :param like: requirement codes and check IDs whose evidence also counts for this requirement, so
+        that adding a framework changes no check.
     """
 
     text: str
@@ -46,6 +47,7 @@ class Requirement(NamedTuple):
     like: tuple[str, ...] = ()
 
     def is_shown_by(self, code: str, check: Check) -> bool:
+        """Return whether a check is evidence for this requirement, whose code is `code`."""
         return not {code, *self.like}.isdisjoint((check.id, *check.serves))
 
 
@@ -474,7 +476,7 @@ REQUIREMENTS: dict[str, Requirement] = {
 
 
 class Shown(NamedTuple):
-    """A requirement with the claims that are evidence of it."""
+    """A compliance requirement with the checks that are evidence for it."""
 
     code: str
     requirement: Requirement
@@ -482,19 +484,23 @@ class Shown(NamedTuple):
 
     @property
     def number(self) -> str:
-        """Its code without what names the text."""
+        """The requirement's code without the framework's prefix, such as "4.2.1" for "PCI
+        4.2.1".
+        """
         return self.code.rpartition(" ")[2]
 
 
 def shown(texts: Iterable[str], checks: Iterable[Check]) -> dict[str, list[Shown]]:
-    """What these claims are evidence of, by the full name of each text; nothing without a claim.
+    """Return the requirements that the checks are evidence for, by the full name of each framework.
 
-    :param texts: keys of `TEXTS`.
+    Requirements without any such check are omitted.
+
+    :param texts: the frameworks, as keys of `TEXTS`.
     """
-    among, found = list(checks), dict[str, list[Shown]]()
+    all_checks, coverage = list(checks), dict[str, list[Shown]]()
     for name in (name for text in texts for name in TEXTS[text]):
-        for code, item in REQUIREMENTS.items():
-            by = [check for check in among if item.is_shown_by(code, check)]
-            if item.text == name and by:
-                found.setdefault(name, []).append(Shown(code, item, by))
-    return found
+        for code, requirement in REQUIREMENTS.items():
+            supporting = [check for check in all_checks if requirement.is_shown_by(code, check)]
+            if requirement.text == name and supporting:
+                coverage.setdefault(name, []).append(Shown(code, requirement, supporting))
+    return coverage

@@ -56,7 +56,7 @@ def _key_date(value: object) -> str:
 
 
 class Accepted(Settings):
-    """Why a weaker choice is right for now, and how long."""
+    """The reason why a weaker setting is accepted, and an optional expiry date."""
 
     reason: str = Field(
         min_length=1, description="Why the weaker setting is accepted. Reports show it."

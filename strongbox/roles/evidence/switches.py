@@ -1,6 +1,6 @@
-"""The checks that each weaker setting switches off, wholly or in part.
+"""Lists the checks that each weaker setting switches off, wholly or in part.
 
-Such a check cannot pass, so no requirement that cites it is ticked. Where it still runs, its
+Such a check cannot pass, so no requirement that cites it is shown as met. If it still runs, its
 findings are reported.
 """
 
@@ -21,7 +21,7 @@ SWITCHED_OFF: Mapping[str, tuple[str, ...]] = {
     ),
     "volumes_unlock_sealed_by": ("volumes.keys",),
     "zookeeper_quorum_reverse_dns": ("wire.name", "service.faults"),
-    # These concern availability, which no check claims.
+    # These concern availability, which no check covers.
     "evidence_allow_crashes": (),
     "kafka_allow_acks_from_one_copy": (),
     "kafka_allow_unsafe_restart": (),
@@ -29,7 +29,7 @@ SWITCHED_OFF: Mapping[str, tuple[str, ...]] = {
     "kafka_listeners": (),
 }  # fmt: skip
 
-#: While brokers join an existing cluster: by a plaintext port, and by a ZooKeeper without TLS.
+#: Checks switched off during a takeover: by a plaintext port, and by a ZooKeeper without TLS.
 BY_PLAINTEXT_PORT = (
     "wire.plaintext", "wire.certificate", "wire.cipher", "wire.version", "kafka.acls",
     "access.declared", "access.revoked",

@@ -1,4 +1,4 @@
-"""What is judged from the answers that a host's ports gave to all other hosts. Pure."""
+"""Checks of TLS and authentication on a host's ports, from the other hosts' port scans. Pure."""
 
 from __future__ import annotations
 
@@ -34,10 +34,10 @@ _STAYS_CLASSICAL = (
 
 @dataclass(frozen=True)
 class Port:
-    """A declared port, and what it answered to whom.
+    """A declared port with the results of the other hosts' scans of it.
 
-    :param answers: by the name of the host that asked; see `roles/evidence/probes/ask.py`.
-    :param now: when they are judged.
+    :param answers: the scan results by scanning host; see `roles/evidence/probes/ask.py`.
+    :param now: the time of the evaluation.
     """
 
     listener: Listener
@@ -46,12 +46,13 @@ class Port:
 
     @property
     def reached(self) -> dict[str, Mapping[str, Any]]:
+        """The scan results of the hosts that could connect to the port, by host name."""
         return {name: item for name, item in self.answers.items() if "absent" not in item}
 
 
 @check("wire.open", "Every declared port is reachable from another host", "CM-6")
 def _open(declared: Expected, ports: Sequence[Port]) -> Judgement:
-    wrong = []
+    findings = []
     for port in ports:
         if not port.answers:
             raise CouldNotLook(
@@ -60,16 +61,18 @@ def _open(declared: Expected, ports: Sequence[Port]) -> Judgement:
             )
         if not port.reached and not port.listener.optional:
             reasons = {str(item["absent"]) for item in port.answers.values()}
-            wrong.append(f"port {port.listener.port}: {', '.join(sorted(reasons))}")
-    asked = [(port.listener.port, len(port.reached)) for port in ports if port.reached]
+            findings.append(f"port {port.listener.port}: {', '.join(sorted(reasons))}")
+    reached_counts = [(port.listener.port, len(port.reached)) for port in ports if port.reached]
     return Judgement(
-        wrong,
-        "; ".join(f"port {port} reached from {counted(count, 'host')}" for port, count in asked),
+        findings,
+        "; ".join(
+            f"port {port} reached from {counted(count, 'host')}" for port, count in reached_counts
+        ),
     )
 
 
 class Meeting(NamedTuple):
-    """What one host met at a declared port of another."""
+    """The result of one host's scan of a declared port on another host."""
 
     declared: Expected
     port: Port
@@ -82,44 +85,50 @@ Deviations = Callable[[Meeting], Iterator[str]]
 def _each(
     tell: Callable[[Mapping[str, Any]], str], about: Callable[[Listener], bool] = lambda _: True
 ) -> Callable[[Deviations], Judge]:
-    """Judges every answer, and tells each deviation once with those who saw it.
+    """Return a decorator that applies a check of one scan result to all scans of a host's ports.
 
-    :param tell: what an answer showed that could be judged, as evidence of a claim that holds;
-        empty when that was not tried.
-    :param about: the listeners that the claim is about.
+    Each deviation is reported once, with the hosts that saw it.
+
+    :param tell: returns a scan result's evidence for a pass; empty if that test was not run.
+    :param about: selects the listeners that the check applies to.
     """
 
-    def of(judge: Deviations) -> Judge:
-        def judged(declared: Expected, ports: Sequence[Port]) -> Judgement:
-            wrong: dict[str, list[str]] = {}
-            told: list[str] = []
+    def decorate(judge: Deviations) -> Judge:
+        def check_all_scans(declared: Expected, ports: Sequence[Port]) -> Judgement:
+            findings: dict[str, list[str]] = {}
+            evidence: list[str] = []
             unclear: list[str] = []
             for port in filter(lambda port: about(port.listener), ports):
-                number, tried, doubts = port.listener.port, [], []
+                number, observations, errors = port.listener.port, [], []
                 for name, answer in port.reached.items():
                     try:
                         for line in judge(Meeting(declared, port, answer)):
-                            wrong.setdefault(f"port {number} {line}", []).append(name)
-                        tried += [words] if (words := tell(answer)) else []
+                            findings.setdefault(f"port {number} {line}", []).append(name)
+                        observations += [text] if (text := tell(answer)) else []
                     except CouldNotLook as error:
-                        doubts.append(f"port {number}: {error}")
-                    except Exception:  # a host can say anything
-                        doubts.append(f"port {number}: the probe result from {name} is invalid")
-                unclear += dict.fromkeys(doubts)
-                if tried:
-                    words = ", ".join(sorted(set(tried)))
-                    told.append(f"port {number} from {counted(len(tried), 'host')}: {words}")
-                elif not doubts and (port.reached or not port.listener.optional):
+                        errors.append(f"port {number}: {error}")
+                    except Exception:  # a host's response can be malformed
+                        errors.append(f"port {number}: the probe result from {name} is invalid")
+                unclear += dict.fromkeys(errors)
+                if observations:
+                    text = ", ".join(sorted(set(observations)))
+                    evidence.append(
+                        f"port {number} from {counted(len(observations), 'host')}: {text}"
+                    )
+                elif not errors and (port.reached or not port.listener.optional):
                     unclear.append(f"port {number}: no other host could test it")
             return Judgement(
-                [f"{line} (seen from {several(names, shown=3)})" for line, names in wrong.items()],
-                "; ".join(told),
+                [
+                    f"{line} (seen from {several(names, shown=3)})"
+                    for line, names in findings.items()
+                ],
+                "; ".join(evidence),
                 unclear,
             )
 
-        return judged
+        return check_all_scans
 
-    return of
+    return decorate
 
 
 @check(
@@ -160,9 +169,10 @@ def _version(at: Meeting) -> Iterator[str]:
 
 
 def key_exchange(answer: Mapping[str, Any]) -> str:
-    """Return "classical", "offers hybrid" or "hybrid only"; empty if the port named no group.
+    """Classify a port's key exchange as "classical", "offers hybrid" or "hybrid only".
 
-    The preferred group does not show that others are refused: only a classical ClientHello does.
+    The result is empty if the port named no group. The preferred group does not show that others
+    are rejected: only a classical ClientHello does.
     """
     if not (group := answer.get("group")):
         return ""
@@ -178,8 +188,8 @@ def _key_exchange_seen(answer: Mapping[str, Any]) -> str:
 
 
 def _agreed(answer: Mapping[str, Any]) -> str:
-    seen = _key_exchange_seen(answer)
-    return f"{answer['met'].get('cipher')}{f' ({seen})' if seen else ''}"
+    exchange = _key_exchange_seen(answer)
+    return f"{answer['met'].get('cipher')}{f' ({exchange})' if exchange else ''}"
 
 
 @check(
@@ -230,17 +240,20 @@ def _refuses_classical(at: Meeting) -> Iterator[str]:
     "SC-8(1)", "SC-13", where=lambda declared: any(item.hybrid for item in declared.listeners),
 )  # fmt: skip
 def _hybrid(declared: Expected, ports: Sequence[Port]) -> Judgement:
-    found = _refuses_classical(declared, ports)
-    return replace(found, seen=f"{found.seen}; {_STAYS_CLASSICAL}") if found.seen else found
+    result = _refuses_classical(declared, ports)
+    return replace(result, seen=f"{result.seen}; {_STAYS_CLASSICAL}") if result.seen else result
 
 
 def _certificate(answer: Mapping[str, Any]) -> x509.Certificate:
-    """:raises CouldNotLook: when none was shown."""
-    shown = answer["met"].get("certificate")
-    if not shown:
+    """Return the certificate that a port presented in a scan.
+
+    :raises CouldNotLook: if it presented none, or one that cannot be parsed.
+    """
+    encoded = answer["met"].get("certificate")
+    if not encoded:
         raise CouldNotLook(_NO_HANDSHAKE)
     try:
-        return x509.load_der_x509_certificate(base64.b64decode(shown))
+        return x509.load_der_x509_certificate(base64.b64decode(encoded))
     except ValueError:
         raise CouldNotLook(
             "the presented certificate cannot be parsed: inspect it with openssl s_client"
@@ -272,7 +285,10 @@ def _issuer(at: Meeting) -> Iterator[str]:
 
 
 def _external_issuer(at: Meeting) -> Iterator[str]:
-    """The probing host validates the chain, because only it sees the intermediate CAs."""
+    """Yield a finding if the port's certificate chain does not lead to the external CA's roots.
+
+    The scanning host validates the chain, because only it sees the intermediate CAs.
+    """
     if not at.declared.external_roots[at.port.listener.authority]:
         raise CouldNotLook(
             "external/trusted.pem in the CA directory has no valid root certificate: restore it "
@@ -300,16 +316,16 @@ def _external_issuer(at: Meeting) -> Iterator[str]:
 def _name(at: Meeting) -> Iterator[str]:
     leaf = _certificate(at.answer)
     try:
-        found = leaf.extensions.get_extension_for_class(x509.SubjectAlternativeName).value
-        names = found.get_values_for_type(x509.DNSName)
-        addresses = [*map(str, found.get_values_for_type(x509.IPAddress))]
+        sans = leaf.extensions.get_extension_for_class(x509.SubjectAlternativeName).value
+        names = sans.get_values_for_type(x509.DNSName)
+        addresses = [*map(str, sans.get_values_for_type(x509.IPAddress))]
     except x509.ExtensionNotFound:
         names, addresses = [], []
-    listener, has = at.port.listener, {name.lower() for name in (*names, *addresses)}
+    listener, presented = at.port.listener, {name.lower() for name in (*names, *addresses)}
     advertised = listener.reached.rpartition(":")[0]
-    if (listener.server_name or at.declared.hostname).lower() not in has:
+    if (listener.server_name or at.declared.hostname).lower() not in presented:
         yield f"presents a certificate for {', '.join(names) or 'no DNS name'}"
-    elif advertised and advertised.lower() not in has:
+    elif advertised and advertised.lower() not in presented:
         yield f"presents a certificate without its advertised name {advertised}"
 
 
@@ -331,7 +347,11 @@ def _expiry(at: Meeting) -> Iterator[str]:
 
 
 def _refused(answer: Mapping[str, Any], what: str) -> bool:
-    """:raises CouldNotLook: when what happened could mean either."""
+    """Return whether the port rejected a connection attempt.
+
+    :param what: describes the attempt, for the error.
+    :raises CouldNotLook: if the port neither accepted nor rejected it.
+    """
     if answer["let_in"] not in (True, False):
         raise CouldNotLook(
             f"the service neither accepted nor rejected {what}: {answer['why']}; check its log, "

@@ -1,0 +1,1 @@
+"""Programs that run on hosts to collect evidence for a verification or a crash test."""

@@ -1,19 +1,23 @@
-"""Asks ports for what they must refuse, and who they are; prints one line of JSON.
+"""Scans other hosts' ports for their certificates and for connections that they must reject.
 
-Runs on hosts, as root: ``python3 -I -c THIS``, see `roles.common.programs`. The question is JSON on
-standard input, see `roles.evidence.facts.ports`. Every attempt says something at once and ends
-within seconds, so that no port is kept busy; what is refused shows in the asked service's log.
+Runs on hosts, as root: ``python3 -I -c THIS``, see `roles.common.programs`. Reads JSON from
+standard input, see `roles.evidence.facts.ports`, and prints one line of JSON. Every attempt sends
+data at once and ends within seconds, so that no port is kept busy. Rejected attempts appear in the
+scanned service's log.
 
-For each port: ``met`` (whom a stranger without a certificate meets, and whether it is let in) and,
-where it was asked for, ``plain`` (the same without TLS), ``other`` (with a certificate of another
-authority), ``old`` and ``weak`` (the version that was agreed to with an old greeting, and with weak
-ciphers only; empty when it was refused). With the roots of an external CA, also ``untrusted``: why
-the presented chain does not lead to them, empty when it does.
-``group`` is the key exchange that the port prefers. If that is a hybrid one, ``classical`` is what
-it agrees to without one.
+The result for each port has ``met``: the handshake of a client without a certificate, and whether
+that client is accepted. Where requested, it also has:
 
-A refusal is an alert or a connection that was closed after something was said. Where neither a
-refusal nor a welcome showed, such as with a host that is too busy to answer, there is None.
+- ``plain``: whether a client without TLS is accepted.
+- ``other``: whether a client with a certificate from another CA is accepted.
+- ``old`` and ``weak``: the version negotiated for a ClientHello with an old version, and for one
+  with only weak ciphers; empty if rejected.
+- ``untrusted``: why the presented chain does not lead to the external CA's roots; empty if it does.
+- ``group``: the key exchange group that the port prefers.
+- ``classical``: if that group is hybrid, what the port negotiates without hybrid groups.
+
+A rejection is a TLS alert, or a connection that is closed after data was sent. A value is None if
+the port neither accepted nor rejected the attempt, for example because its host is too busy.
 """
 
 from __future__ import annotations
@@ -39,16 +43,16 @@ from strongbox.roles.common.client_hello import (
 from strongbox.roles.common.client_hello import greeting as greeting
 from strongbox.roles.common.peer import context, in_memory
 
-# Of a host that is busy; the others say at once what they think of a stranger.
+# Allows for a busy host. Others accept or reject a client at once.
 PATIENCE_S = 20.0
-# A member of the quorum takes one connection after the other, and may wait for one that is silent:
-# what it thinks of one, and when that one's turn comes.
+# A ZooKeeper quorum port serves one connection at a time, and may wait for a silent one. These are
+# the timeouts for its reaction to a connection, and for that connection's turn in the queue.
 _TURN_S, _QUEUE_S = 15.0, 60.0
-_GREETING_BYTES = 7  # of the eight that come next
-_ALERT, _HANDSHAKE = b"\x15", b"\x16"  # how a record of TLS begins
-# ApiVersions v0, the one request that Kafka answers before it knows who is asking.
+_GREETING_BYTES = 7  # of the eight that the server expects next
+_ALERT, _HANDSHAKE = b"\x15", b"\x16"  # the first byte of a TLS record
+# ApiVersions v0, the only request that Kafka answers before authentication.
 _KAFKA = struct.pack(">ihhih", 15, 18, 0, 7, 5) + b"probe"
-# Metadata v0, which it answers to nobody who has yet to log in.
+# Metadata v0, which Kafka does not answer before SASL authentication.
 _TOPICS = struct.pack(">ihhih", 19, 3, 0, 7, 5) + b"probe" + b"\0\0\0\0"
 _QUESTIONS = {
     "kafka": (_KAFKA, b"\0\0\0\x07"),
@@ -57,11 +61,12 @@ _QUESTIONS = {
     "quorum": (b"", b""),
     "https": (b"GET /metrics HTTP/1.0\r\n\r\n", b"HTTP/1."),
 }
-# How an HTTPS port of Go's answers plain HTTP, and says no more than that.
+# The response of a Go HTTPS server to plain HTTP, which reveals nothing else.
 _WANTS_TLS = b"HTTP/1.0 400 "
 _VERSIONS = {0x0300: "SSLv3", 0x0301: "TLSv1", 0x0302: "TLSv1.1", 0x0303: "TLSv1.2"}
-# What Java has without forward secrecy or without authenticated encryption, disabled by default or
-# not. Numbers: "TLS Cipher Suites" of https://www.iana.org/assignments/tls-parameters.
+# Java's cipher suites without forward secrecy or without authenticated encryption, whether or not
+# they are disabled by default. Numbers: "TLS Cipher Suites" of
+# https://www.iana.org/assignments/tls-parameters.
 _WEAK = (
     0xC008, 0xC009, 0xC00A, 0xC012, 0xC013, 0xC014, 0xC023, 0xC024, 0xC027, 0xC028,  # ECDHE, CBC
     0x0013, 0x0016, 0x0032, 0x0033, 0x0038, 0x0039, 0x0040, 0x0067, 0x006A, 0x006B,  # DHE, CBC
@@ -73,42 +78,45 @@ _STRONG = (0xC02B, 0xC02C, 0xC02F, 0xC030, 0xCCA8, 0xCCA9)
 
 
 def _let_in(connection: socket.socket, protocol: str, asked: bool = False) -> dict[str, Any]:
-    """Whether the peer answers."""
-    question, answer = _QUESTIONS[protocol]
-    connection.settimeout(PATIENCE_S if answer else _TURN_S)
-    if question and not asked:
-        connection.sendall(question)
+    """Send the protocol's test request, and return whether the peer serves it, with the reason.
+
+    :param asked: the caller has already sent the request.
+    """
+    request, expected = _QUESTIONS[protocol]
+    connection.settimeout(PATIENCE_S if expected else _TURN_S)
+    if request and not asked:
+        connection.sendall(request)
     received = b""
-    while not answer or answer not in received:
+    while not expected or expected not in received:
         try:
-            some = connection.recv(4096)
+            chunk = connection.recv(4096)
         except socket.timeout:
-            # One that only listens has accepted when it neither closes nor alerts.
-            return {"let_in": None if answer else True, "why": "no answer"}
-        if not some:
-            # Other words than expected are an answer too; in plaintext, an alert is none.
+            # A peer that never responds has accepted us if it neither closes nor sends an alert.
+            return {"let_in": None if expected else True, "why": "no answer"}
+        if not chunk:
+            # Any unexpected response counts as access, except a TLS alert to a plaintext request.
             return {"let_in": received[:1] not in (b"", _ALERT), "why": "closed"}
-        received += some
+        received += chunk
         if received.startswith(_WANTS_TLS):
             return {"let_in": False, "why": "wants TLS"}
     return {"let_in": True, "why": "answered"}
 
 
 class Absent(OSError):
-    """Nobody is there. No ConnectionError, which means that something was said and refused."""
+    """No connection could be made. Not a ConnectionError, which here means a rejection."""
 
 
 def _connect(target: dict[str, Any]) -> socket.socket:
-    patience = _QUEUE_S if target.get("protocol") == "quorum" else PATIENCE_S
+    timeout_s = _QUEUE_S if target.get("protocol") == "quorum" else PATIENCE_S
     try:
-        return socket.create_connection((target["name"], target["port"]), patience)
+        return socket.create_connection((target["name"], target["port"]), timeout_s)
     except OSError as error:
         raise Absent(_reason(error)) from None
 
 
 def _reason(error: Exception) -> str:
-    words = getattr(error, "reason", None) or getattr(error, "strerror", None) or error
-    return str(words)[:200]
+    description = getattr(error, "reason", None) or getattr(error, "strerror", None) or error
+    return str(description)[:200]
 
 
 def _is_refusal(error: OSError) -> bool:
@@ -117,44 +125,47 @@ def _is_refusal(error: OSError) -> bool:
 
 
 def shake(target: dict[str, Any], using: ssl.SSLContext) -> dict[str, Any]:
-    """A handshake, whom it met, and whether that one lets us in.
+    """Connect with TLS. Return the version, cipher and certificate, and whether access is granted.
 
-    ``version`` is empty when the peer wants no such handshake, and missing when it said nothing.
+    ``version`` is empty if the peer rejects the handshake, and missing if it does not respond.
     """
-    met: dict[str, Any] = {}
+    handshake: dict[str, Any] = {}
     try:
         with (
             _connect(target) as raw,
             using.wrap_socket(raw, server_hostname=target["name"]) as secure,
         ):
             cipher = secure.cipher()
-            met = {
+            handshake = {
                 "version": secure.version(),
                 "cipher": cipher[0] if cipher else "",
                 "certificate": base64.b64encode(secure.getpeercert(True) or b"").decode(),
             }
-            return met | _let_in(secure, target["protocol"])
+            return handshake | _let_in(secure, target["protocol"])
     except OSError as error:
-        why = _reason(error)
+        reason = _reason(error)
         if isinstance(error, Absent):
-            return {"absent": why, "let_in": None, "why": why}
-        if met:
-            return met | {"let_in": False if _is_refusal(error) else None, "why": why}
-        # Before TLS 1.3 a certificate is refused within the handshake. Whatever else ends that says
-        # nothing of certificates.
-        refused = re.search(r"ALERT_.*(CERTIFICATE|UNKNOWN_CA)", why)
+            return {"absent": reason, "let_in": None, "why": reason}
+        if handshake:
+            return handshake | {"let_in": False if _is_refusal(error) else None, "why": reason}
+        # Before TLS 1.3, a certificate is rejected during the handshake. Any other handshake
+        # failure says nothing about certificates.
+        refused = re.search(r"ALERT_.*(CERTIFICATE|UNKNOWN_CA)", reason)
         if isinstance(error, (ssl.SSLError, ConnectionError)):
-            met = {"version": ""}
-        return met | {"let_in": False if refused else None, "why": why}
+            handshake = {"version": ""}
+        return handshake | {"let_in": False if refused else None, "why": reason}
 
 
 def untrusted(target: dict[str, Any]) -> str | None:
-    """Validate the port's chain as a client does. Returns the reason for a rejection, or ""."""
+    """Validate the port's certificate chain as a client does.
+
+    Return the reason for a rejection, "" if the chain is valid, or None if the connection failed.
+    """
     try:
-        using = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
-        using.check_hostname = False  # another check compares the names
-        using.load_verify_locations(cadata=target["roots"])
-        with _connect(target) as raw, using.wrap_socket(raw, server_hostname=target["name"]):
+        tls_context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
+        tls_context.check_hostname = False  # another check compares the names
+        tls_context.load_verify_locations(cadata=target["roots"])
+        with _connect(target) as raw, tls_context.wrap_socket(raw, server_hostname=target["name"]):
             return ""
     except ssl.SSLCertVerificationError as error:
         return error.verify_message or "certificate verify failed"
@@ -163,12 +174,13 @@ def untrusted(target: dict[str, Any]) -> str | None:
 
 
 def plain(target: dict[str, Any]) -> dict[str, Any]:
+    """Return whether the port serves a client without TLS, with the reason."""
     try:
         with _connect(target) as raw:
             if target["protocol"] == "quorum":
                 return _greet_slowly(raw)
             if target["protocol"] == "zookeeper":
-                # Whoever expects TLS waits for more than the four letters of a question.
+                # A server that expects TLS waits for more bytes than a four-letter command has.
                 raw.sendall(b"ruok" + b"\n" * 12)
             return _let_in(raw, target["protocol"], asked=target["protocol"] == "zookeeper")
     except OSError as error:
@@ -176,10 +188,11 @@ def plain(target: dict[str, Any]) -> dict[str, Any]:
 
 
 def _greet_slowly(raw: socket.socket) -> dict[str, Any]:
-    """The beginning of an election's greeting; a whole one could take a member's place.
+    """Test whether a quorum port accepts plaintext by slowly sending part of an election greeting.
 
-    Whoever expects TLS closes at once. Whoever does not waits for the rest, but for a silent one
-    no longer than for a follower, so it gets a byte now and then.
+    A complete greeting could take a member's place. A server that expects TLS closes at once. Any
+    other waits for the rest, but for a silent peer no longer than for a follower, so it is sent a
+    byte at intervals.
     """
     raw.sendall(struct.pack(">q", -65536))
     raw.settimeout(_TURN_S / _GREETING_BYTES)
@@ -194,7 +207,7 @@ def _greet_slowly(raw: socket.socket) -> dict[str, Any]:
 def greet(
     target: dict[str, Any], version: int, ciphers: tuple[int, ...], closed: str | None = ""
 ) -> str | None:
-    """The version that the peer agrees to speak; empty when it refuses.
+    """Send a ClientHello and return the TLS version negotiated: "" if rejected, None if unclear.
 
     :param closed: the result if the peer closes the connection without an alert.
     """
@@ -202,8 +215,8 @@ def greet(
     try:
         with _connect(target) as raw:
             raw.sendall(greeting(version, ciphers, target["name"]))
-            while len(answer) < 11 and answer[:1] != _ALERT and (some := raw.recv(4096)):
-                answer += some
+            while len(answer) < 11 and answer[:1] != _ALERT and (chunk := raw.recv(4096)):
+                answer += chunk
     except OSError as error:
         return closed if _is_refusal(error) else None
     if answer[:1] in (b"", _ALERT):
@@ -215,6 +228,7 @@ def greet(
 
 
 def _select(target: dict[str, Any], groups: tuple[int, ...]) -> str | None:
+    """Return the key exchange group that the port selects from `groups`; None on a socket error."""
     try:
         with _connect(target) as raw:
             return selected_group(raw, target["name"], groups)
@@ -223,13 +237,18 @@ def _select(target: dict[str, Any], groups: tuple[int, ...]) -> str | None:
 
 
 def exchange(target: dict[str, Any]) -> str:
-    """Return the group that the port selects when it is offered all; empty if it names none."""
+    """Return the key exchange group that the port selects when offered all; empty if it
+    names none.
+    """
     return _select(target, tuple(ALL_GROUPS)) or ""
 
 
 def classical(target: dict[str, Any]) -> str | None:
-    """Return the group, or the TLS version before 1.3, with which the port accepts a ClientHello
-    without hybrid groups. Empty if it refuses both kinds with an alert, None if unclear."""
+    """Return the group, or TLS version before 1.3, that a port negotiates without hybrid groups.
+
+    The result is empty if the port rejects both kinds of ClientHello with an alert, and None if
+    that is unclear.
+    """
     if group := _select(target, tuple(CLASSICAL_GROUPS)):
         return group
     version = greet(target, 0x0303, (*_STRONG, *_WEAK), closed=None)
@@ -237,54 +256,63 @@ def classical(target: dict[str, Any]) -> str | None:
 
 
 def stranger() -> ssl.SSLContext:
-    """One that shows a certificate that only signed itself."""
+    """Return a TLS client context that presents a new self-signed certificate."""
     command = (
         "openssl req -x509 -newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes -subj /CN=stranger "
         "-keyout /dev/stdout"
     )
-    made = context()
+    tls_context = context()
     pem = subprocess.run(command.split(), capture_output=True, check=True, timeout=PATIENCE_S)
     with in_memory(pem.stdout) as path:
-        made.load_cert_chain(path)
-    return made
+        tls_context.load_cert_chain(path)
+    return tls_context
 
 
 def ask(target: dict[str, Any], contexts: dict[str, ssl.SSLContext]) -> dict[str, Any]:
+    """Run the requested tests against one port. The module's docstring describes the result.
+
+    :param contexts: TLS client contexts by the CA of their certificate; "" has no certificate.
+    """
     anonymous = shake(target, contexts[""])
     if "absent" in anonymous:
         return anonymous
-    found: dict[str, Any] = {"met": anonymous}
+    result: dict[str, Any] = {"met": anonymous}
     if target.get("roots"):
-        found["untrusted"] = untrusted(target)
+        result["untrusted"] = untrusted(target)
     if not target["refusals"]:
-        return found
-    before = (0x0303 if target["only_13"] else 0x0302, (*_STRONG, *_WEAK))
+        return result
+    old_hello = (0x0303 if target["only_13"] else 0x0302, (*_STRONG, *_WEAK))
     if target["plaintext"]:
-        found["plain"] = plain(target)
-    old = greet(target, *before)
-    found |= {
+        result["plain"] = plain(target)
+    old = greet(target, *old_hello)
+    result |= {
         "old": old,
-        # With TLS 1.3 alone, that greeting has offered them: a refusal or silence counts for both.
+        # For a port with only TLS 1.3, the old ClientHello has already offered the weak ciphers, so
+        # its rejection or timeout counts for both tests.
         "weak": old if target["only_13"] and not old else greet(target, 0x0303, _WEAK),
         "group": exchange(target),
     }
-    if found["group"] in HYBRID_GROUPS.values():
-        found["classical"] = classical(target)
+    if result["group"] in HYBRID_GROUPS.values():
+        result["classical"] = classical(target)
     others = [name for name in contexts if name not in ("", target["authority"])]
     if others:
-        met = shake(target, contexts[others[0]])
-        found["other"] = {"authority": others[0], "let_in": met["let_in"], "why": met["why"]}
-    return found
+        attempt = shake(target, contexts[others[0]])
+        result["other"] = {
+            "authority": others[0],
+            "let_in": attempt["let_in"],
+            "why": attempt["why"],
+        }
+    return result
 
 
 def main() -> None:
     question = json.load(sys.stdin)
     contexts = {"": context()}
     for authority, identity in question["identities"].items():
-        # That nobody could show it to a port is told where the port is judged.
+        # If no host can present a certificate, the port's check reports that.
         with suppress(OSError):
             contexts[authority] = context(**identity)
-    if len(contexts) < 3:  # ports of that one authority would be shown no other
+    if len(contexts) < 3:  # ports of the only CA would get no certificate from another one
         with suppress(OSError, subprocess.SubprocessError):
             contexts["nobody"] = stranger()
     with ThreadPoolExecutor(8) as pool:

@@ -1,8 +1,8 @@
-"""Looks at a host and prints what it saw as one line of JSON. Changes nothing, prints no secret.
+"""Collects a host's state for a verification. Changes nothing and prints no secret.
 
-Runs on hosts, as root: ``python3 -I -c THIS``, see `roles.common.programs`. The question is JSON on
-standard input, see `roles.evidence.facts.question`. What cannot be read has an ``error`` in its
-place: it is for the reader to tell "not there" from "could not look".
+Runs on hosts, as root: ``python3 -I -c THIS``, see `roles.common.programs`. Reads JSON from
+standard input, see `roles.evidence.facts.question`, and prints one line of JSON. A value that
+cannot be read is replaced by an ``error``, so that the caller can distinguish absent from unknown.
 """
 
 from __future__ import annotations
@@ -40,8 +40,8 @@ from strongbox.roles.common.zookeeper_frames import (
     node_children,
 )
 
-_PATIENCE_S = 20.0  # of a service that is busy
-_SHOWN = 20  # examples of one kind; all are counted
+_PATIENCE_S = 20.0  # allows for a busy service
+_SHOWN = 20  # paths listed for each kind of anomaly; all are counted
 _LISTEN, _UNCONNECTED = "0A", "07"
 _OF_UNIT = (
     "ActiveState", "UnitFileState", "MainPID", "NeedDaemonReload", "DropInPaths", "FragmentPath",
@@ -50,16 +50,18 @@ _STATUS = ("CapEff", "CapBnd", "NoNewPrivs", "Umask")
 
 
 def answered(look: Callable[[], Any]) -> Any:
-    """What it returns, or why it could not."""
+    """Return the result of `look()`, or ``{"error": ...}`` if it raises an exception."""
     try:
         return look()
     except Exception as error:
-        # One thing that cannot be read must not hide the rest.
+        # One unreadable value must not hide the others.
         return {"error": f"{type(error).__name__}: {error}"}
 
 
 def walk(root: str) -> Iterator[tuple[str, os.stat_result]]:
-    """A folder and everything below it, which may change meanwhile."""
+    """Yield the path and lstat of a folder and everything below it, skipping entries that
+    vanish.
+    """
     yield root, os.lstat(root)
     folders = [root]
     while folders:
@@ -67,79 +69,87 @@ def walk(root: str) -> Iterator[tuple[str, os.stat_result]]:
             with os.scandir(folders.pop()) as entries:
                 for entry in entries:
                     try:
-                        found = entry.stat(follow_symlinks=False)
+                        info = entry.stat(follow_symlinks=False)
                     except FileNotFoundError:
                         continue
-                    yield entry.path, found
-                    if stat.S_ISDIR(found.st_mode):
+                    yield entry.path, info
+                    if stat.S_ISDIR(info.st_mode):
                         folders.append(entry.path)
         except FileNotFoundError:
             continue
 
 
 def below(root: str, rules: dict[str, dict[str, Any]], declared: set[str]) -> dict[str, Any]:
-    """What is odd of a folder and all in it, by its kind.
+    """Return the number of paths in a folder tree, and those that break its rules, by anomaly.
 
-    :param rules: by folder: whose everything in it may be, which modes nothing may have, and
-        whether there may be pipes.
-    :param declared: paths to pass over, as they are compared with their own declaration.
+    :param rules: by folder: the allowed owners and groups, the forbidden mode bits, and whether
+        pipes are allowed.
+    :param declared: paths to skip, as they are compared with their own declaration.
     """
-    odd: dict[str, list[str]] = {}
-    users = {at: {pwd.getpwnam(name).pw_uid for name in rules[at]["users"]} for at in rules}
-    groups = {at: {grp.getgrnam(name).gr_gid for name in rules[at]["groups"]} for at in rules}
+    anomalies: dict[str, list[str]] = {}
+    users = {
+        folder: {pwd.getpwnam(name).pw_uid for name in rules[folder]["users"]} for folder in rules
+    }
+    groups = {
+        folder: {grp.getgrnam(name).gr_gid for name in rules[folder]["groups"]} for folder in rules
+    }
     count = 0
-    for path, found in walk(root):
+    for path, info in walk(root):
         if path in declared:
             continue
         count += 1
-        mode = found.st_mode
-        # Its own rule, or that of the folder next above it that has one.
+        mode = info.st_mode
+        # Use the path's own rule, or else that of its nearest ancestor.
         nearest = path
         while nearest not in rules:
             nearest = nearest.rpartition("/")[0]
-        plain = [stat.S_ISREG, stat.S_ISDIR, stat.S_ISLNK]
-        plain += [stat.S_ISFIFO] if rules[nearest].get("pipes") else []
+        allowed_types = [stat.S_ISREG, stat.S_ISDIR, stat.S_ISLNK]
+        allowed_types += [stat.S_ISFIFO] if rules[nearest].get("pipes") else []
         kinds = {
             "link": stat.S_ISLNK(mode),
-            "special": not any(is_kind(mode) for is_kind in plain),
+            "special": not any(is_kind(mode) for is_kind in allowed_types),
             "setid": bool(mode & 0o7000) and not stat.S_ISLNK(mode),
             "open": bool(mode & rules[nearest]["closed"]) and not stat.S_ISLNK(mode),
-            "foreign": found.st_uid not in users[nearest] or found.st_gid not in groups[nearest],
+            "foreign": info.st_uid not in users[nearest] or info.st_gid not in groups[nearest],
             "acl": has_acl(path),
             "dump": path.endswith(("/heap-dump", ".hprof")),
         }
-        for kind, is_so in kinds.items():
-            if is_so:
-                odd.setdefault(kind, []).append(path)
+        for kind, applies in kinds.items():
+            if applies:
+                anomalies.setdefault(kind, []).append(path)
     return {
         "count": count,
-        "odd": {kind: {"count": len(p), "paths": sorted(p)[:_SHOWN]} for kind, p in odd.items()},
+        "odd": {
+            kind: {"count": len(p), "paths": sorted(p)[:_SHOWN]} for kind, p in anomalies.items()
+        },
     }
 
 
 def installed(folder: str, record: str) -> dict[str, Any]:
-    """Which files of the software are not as they were when it was written down what they are.
+    """Return the software files that differ from the checksums recorded at installation.
 
-    A time of change cannot be chosen, so only files that have another one are read.
+    A ctime cannot be forged, so only files whose ctime has changed are read.
     """
     try:
         with regular(record) as file:
             lines = [line.split(None, 2) for line in file.read().decode().splitlines()]
     except FileNotFoundError:
         return {"recorded": False, "changed": []}
-    known = {f"{folder}/{name.removeprefix('./')}": (at, digest) for at, digest, name in lines}
-    now = {path: item for path, item in walk(folder) if not stat.S_ISDIR(item.st_mode)}
-    changed = known.keys() ^ now.keys()
-    for path in known.keys() & now.keys():
-        at, digest = known[path]
-        seconds, rest = divmod(now[path].st_ctime_ns, 10**9)
-        if at != f"{seconds}.{rest:09}0" and path_state(path).sha256 != digest:
+    recorded = {
+        f"{folder}/{name.removeprefix('./')}": (ctime, digest) for ctime, digest, name in lines
+    }
+    current = {path: item for path, item in walk(folder) if not stat.S_ISDIR(item.st_mode)}
+    changed = recorded.keys() ^ current.keys()
+    for path in recorded.keys() & current.keys():
+        ctime, digest = recorded[path]
+        seconds, rest = divmod(current[path].st_ctime_ns, 10**9)
+        if ctime != f"{seconds}.{rest:09}0" and path_state(path).sha256 != digest:
             changed.add(path)
     return {"recorded": True, "changed": sorted(changed)[:_SHOWN]}
 
 
 def account_state(name: str) -> dict[str, list[str]]:
-    """Who else has the rights of a service's group, and which other groups the service has."""
+    """Return the other members of a service account's group, and the account's other groups."""
     account = pwd.getpwnam(name)
     groups = [item for item in grp.getgrall() if item.gr_gid == account.pw_gid]
     listed = {member for item in groups for member in item.gr_mem}
@@ -152,18 +162,22 @@ def account_state(name: str) -> dict[str, list[str]]:
 
 
 def unused_stores(unit: str, paths: list[str]) -> list[str]:
-    """Why the process uses others than these key and trust stores, or does not say what it uses."""
+    """Return the reasons why a service has not loaded the given stores; empty if it
+    reports it has.
+    """
     if not paths:
         return []
-    said = said_by(unit, "stores")
-    if f"{RENEWED} {stores_digest(paths)}\n" in said:
+    status = said_by(unit, "stores")
+    if f"{RENEWED} {stores_digest(paths)}\n" in status:
         return []
-    why = re.findall(r"^refused [0-9a-f]{64} ([ -~]{1,300})", said, re.MULTILINE)
-    return why or ["the process gives no reason: see `strongbox help rotation`"]
+    reasons = re.findall(r"^refused [0-9a-f]{64} ([ -~]{1,300})", status, re.MULTILINE)
+    return reasons or ["the process gives no reason: see `strongbox help rotation`"]
 
 
 def _told(argument: str, declared: list[str]) -> str:
-    """An argument, but only the name of one that is not declared, as it may hold a secret."""
+    """Return a declared argument unchanged, and only the name of another, which may hold
+    a secret.
+    """
     if argument in declared:
         return argument
     name = re.match(r"-(XX:[+-]?)?[\w.-]*:?", argument)
@@ -171,7 +185,10 @@ def _told(argument: str, declared: list[str]) -> str:
 
 
 def process_state(pid: int, roots: list[str], declared: list[str]) -> dict[str, Any]:
-    """What a running process is, without any value that it was given and that is not declared."""
+    """Return a process's arguments, environment names, privileges, limits and sandbox state.
+
+    Values of environment variables and of undeclared arguments are omitted.
+    """
     proc = Path(f"/proc/{pid}")
     status = dict(line.partition(":")[::2] for line in (proc / "status").read_text().splitlines())
     arguments = (proc / "cmdline").read_bytes().decode(errors="replace").split("\0")[:-1]
@@ -179,7 +196,7 @@ def process_state(pid: int, roots: list[str], declared: list[str]) -> dict[str, 
     limits = (proc / "limits").read_text()
     core = re.search(r"^Max core file size +(\S+) +(\S+)", limits, re.MULTILINE)
     lines = map(str.split, (proc / "mountinfo").read_text().splitlines())
-    mounts = {line[4]: line[5].split(",") for line in lines}  # the last one over a folder is seen
+    mounts = {line[4]: line[5].split(",") for line in lines}  # the last mount on a path wins
     return {
         "arguments": [_told(item, declared) for item in arguments],
         "environment": sorted({item.split(b"=")[0].decode(errors="replace") for item in environment}
@@ -198,8 +215,8 @@ def process_state(pid: int, roots: list[str], declared: list[str]) -> dict[str, 
 
 
 def written_outside(proc: Path, roots: list[str]) -> set[str]:
-    """Regular files outside these folders that the process has open for writing."""
-    found = set()
+    """Return the regular files outside `roots` that the process has open for writing."""
+    paths = set()
     for link in (proc / "fd").iterdir():
         try:
             target = str(link.readlink())
@@ -213,12 +230,14 @@ def written_outside(proc: Path, roots: list[str]) -> set[str]:
         except FileNotFoundError:
             continue
         if flags and int(flags[1], 8) & os.O_ACCMODE != os.O_RDONLY:
-            found.add(target)
-    return found
+            paths.add(target)
+    return paths
 
 
 def _address(text: str) -> tuple[str, int]:
-    """Of /proc/net/tcp and the like: words of 32 bits in the host's byte order, and the port."""
+    """Return IP address and port from a /proc/net field, which has 32-bit words in host
+    byte order.
+    """
     import socket
 
     address, port = text.split(":")
@@ -229,8 +248,8 @@ def _address(text: str) -> tuple[str, int]:
 
 
 def sockets() -> list[dict[str, Any]]:
-    """Every socket that waits for others to come."""
-    found = []
+    """Return all listening TCP sockets and unconnected UDP sockets, with their owners."""
+    listening = []
     for protocol, state in (("tcp", _LISTEN), ("udp", _UNCONNECTED)):
         for suffix in ("", "6"):
             table = Path(f"/proc/net/{protocol}{suffix}")
@@ -239,58 +258,64 @@ def sockets() -> list[dict[str, Any]]:
                 if fields[3] != state:
                     continue
                 address, port = _address(fields[1])
-                found.append({
+                listening.append({
                     "protocol": protocol, "address": address, "port": port,
                     "user": named(pwd.getpwuid, int(fields[7])),
                 })  # fmt: skip
-    return found
+    return listening
 
 
 def guard(script: str, folders: list[str]) -> dict[str, Any]:
-    """Whether the folders lie on declared, encrypted volumes, as the unit's start guard says."""
-    said = subprocess.run(
+    """Run the start guard, which tests that folders are on declared, encrypted volumes.
+
+    Return its exit status and error output.
+    """
+    result = subprocess.run(
         ["sh", "-c", script, "guard", *folders],
         capture_output=True, text=True, check=False, timeout=30,
     )  # fmt: skip
-    return {"status": said.returncode, "said": said.stderr.strip()}
+    return {"status": result.returncode, "said": result.stderr.strip()}
 
 
 def versions(java: str, software: str) -> dict[str, str]:
+    """Return the versions of the distribution, kernel, Java, Kafka and ZooKeeper."""
     names = re.findall(r"^PRETTY_NAME=(.*)$", Path("/etc/os-release").read_text(), re.MULTILINE)
-    found = {"system": shlex.split(names[-1])[0], "kernel": os.uname().release}
+    by_software = {"system": shlex.split(names[-1])[0], "kernel": os.uname().release}
     release = Path(java).resolve().parents[1] / "release"
     if release.exists():
         match = re.search(r'^JAVA_VERSION="([^"]+)"', release.read_text(), re.MULTILINE)
-        found["java"] = match[1] if match else ""
+        by_software["java"] = match[1] if match else ""
     for jar in Path(f"{software}/libs").iterdir():
         match = re.fullmatch(r"(kafka_[\d.]+|zookeeper)-(\d[\d.]*)\.jar", jar.name)
         if match:
-            found[match[1].split("_")[0]] = match[2]
-    return found
+            by_software[match[1].split("_")[0]] = match[2]
+    return by_software
 
 
 def talk(asked: dict[str, Any]) -> list[str]:
-    """What a broker answers to frames of Kafka's."""
-    using = context(asked["keystore"], asked["password"])
-    with conversation(asked["name"], asked["port"], using, _PATIENCE_S) as send:
+    """Send Kafka requests to a broker and return its responses. Both are encoded in base64."""
+    tls_context = context(asked["keystore"], asked["password"])
+    with conversation(asked["name"], asked["port"], tls_context, _PATIENCE_S) as send:
         return [
             base64.b64encode(send(base64.b64decode(frame))).decode() for frame in asked["frames"]
         ]
 
 
 def node_acls(asked: dict[str, Any]) -> dict[str, Any]:
-    """Who may do what with nodes of ZooKeeper, by path; ``more`` when there were too many."""
+    """Return the ACLs of the requested znodes, by path. ``more`` is true if the limit was
+    reached.
+    """
     acls: dict[str, list[tuple[int, str, str]]] = {}
     todo = [(path, False) for path in asked["nodes"]] + [(path, True) for path in asked["trees"]]
-    using = context(asked["keystore"], asked["password"])
-    with conversation(asked["name"], asked["port"], using, _PATIENCE_S) as send:
+    tls_context = context(asked["keystore"], asked["password"])
+    with conversation(asked["name"], asked["port"], tls_context, _PATIENCE_S) as send:
         send(ZOOKEEPER_SESSION)
         while todo and len(acls) < asked["most"]:
             path, with_children = todo.pop(0)
             granted = grants(send(node_acl(path)))
             if granted is None:
                 continue
-            # Of a password the ACL has a digest.
+            # Omit the ID of a digest ACL: it contains a password hash.
             acls[path] = [
                 (item.permissions, item.scheme, "" if item.scheme == "digest" else item.id)
                 for item in granted
@@ -303,18 +328,19 @@ def node_acls(asked: dict[str, Any]) -> dict[str, Any]:
 
 
 def look(question: dict[str, Any]) -> dict[str, Any]:
+    """Return the state of the host's service, process, files and sockets that the checks need."""
     unit = answered(lambda: unit_state(question["unit"], *_OF_UNIT))
     pid = int(unit.get("MainPID") or 0)
-    of_process = question["roots"], question["command"]
+    process_args = question["roots"], question["command"]
     kafka, zookeeper, script = question["kafka"], question["zookeeper"], question["guard"]
     trees, paths = question["trees"], set(question["paths"])
-    # The rule of a folder in another is for the walk through that one.
+    # A nested folder is scanned with its ancestor, which applies the nested folder's rule.
     tops = [tree for tree in trees if not any(tree.startswith(f"{other}/") for other in trees)]
     parts: dict[str, Callable[[], Any]] = {
         "account": lambda: account_state(question["user"]),
         "started_with": lambda: started_with(question["unit"]),
         "unused_stores": lambda: unused_stores(question["unit"], question["stores"]),
-        "process": lambda: process_state(pid, *of_process) if pid else None,
+        "process": lambda: process_state(pid, *process_args) if pid else None,
         "kafka": lambda: talk(kafka) if kafka else None,
         "zookeeper": lambda: node_acls(zookeeper) if zookeeper else None,
         "sockets": sockets,

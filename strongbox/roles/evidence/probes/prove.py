@@ -1,12 +1,12 @@
-"""Looks for a canary where it must not be, and tries to trace a process; prints a line of JSON.
+"""Searches a host for a plaintext canary, and tests ptrace access. Prints one line of JSON.
 
 Runs on hosts, as root, with Python's standard library only: ``python3 -I -c THIS MODE QUESTION``.
-The canary comes on standard input, so that it is in nobody's arguments.
+The canary is read from standard input, so that it appears in no process's arguments. The modes are:
 
-network  captures all packets until one says that it is the last; what was seen of the canary
-disks    reads every disk of the host as a whole, and a folder that must hold the canary
-files    searches files and the journal; names files that look like memory written to disk
-trace    tries to attach to a process as each of some users, and lets go of it at once
+- ``network``: captures packets until the end marker arrives, and counts those with the canary.
+- ``disks``: searches every raw disk, and the folders that must contain the canary.
+- ``files``: searches files and the journal, and lists files named like heap or core dumps.
+- ``trace``: tries to attach to a process as each given user, and detaches at once.
 """
 
 from __future__ import annotations
@@ -31,60 +31,63 @@ _DUMPS = re.compile(r".*\.hprof|core(\.\d+)?|core\..*\.(zst|lz4|xz)|.*\.core|jav
 
 
 def occurrences(path: str, canary: bytes) -> int:
-    """How often it is in a file or device, which is read in pieces."""
-    count, before = 0, b""
+    """Return how often the canary occurs in a file or block device, reading it in chunks."""
+    count, overlap = 0, b""
     with Path(path).open("rb", buffering=0) as file:
-        while piece := file.read(_CHUNK):
-            count += (before + piece).count(canary)
-            before = piece[-len(canary) + 1 :]
+        while chunk := file.read(_CHUNK):
+            count += (overlap + chunk).count(canary)
+            overlap = chunk[-len(canary) + 1 :]
     return count
 
 
 def files_below(folders: list[str]) -> Iterator[str]:
     for folder in folders:
-        for place, _, names in os.walk(folder):
+        for directory, _, names in os.walk(folder):
             for name in names:
-                path = f"{place}/{name}"
+                path = f"{directory}/{name}"
                 if Path(path).is_file() and not Path(path).is_symlink():
                     yield path
 
 
 def network(question: dict[str, Any], canary: bytes) -> dict[str, Any]:
-    ready, last = Path(question["ready"]), question["last"].encode()
-    found = {"packets": 0, "canary": 0, "complete": False}
+    """Capture packets until the end marker or the deadline, and count those with the canary."""
+    ready, end_marker = Path(question["ready"]), question["last"].encode()
+    result = {"packets": 0, "canary": 0, "complete": False}
     deadline = time.monotonic() + question["seconds"]
-    with socket.socket(socket.AF_PACKET, socket.SOCK_RAW, socket.htons(_ALL_PROTOCOLS)) as wire:
-        wire.setsockopt(socket.SOL_SOCKET, socket.SO_RCVBUF, 8 * _CHUNK)
-        wire.settimeout(1)
+    with socket.socket(socket.AF_PACKET, socket.SOCK_RAW, socket.htons(_ALL_PROTOCOLS)) as capture:
+        capture.setsockopt(socket.SOL_SOCKET, socket.SO_RCVBUF, 8 * _CHUNK)
+        capture.settimeout(1)
         ready.touch(mode=0o600)
         try:
-            while time.monotonic() < deadline and not found["complete"]:
+            while time.monotonic() < deadline and not result["complete"]:
                 try:
-                    packet = wire.recv(65536)
+                    packet = capture.recv(65536)
                 except socket.timeout:
                     continue
-                found["packets"] += 1
-                found["canary"] += canary in packet
-                # It travels in the clear, so it also shows that such a packet would be seen.
-                found["complete"] = last in packet
+                result["packets"] += 1
+                result["canary"] += canary in packet
+                # The end marker is plaintext, so it also proves that the capture sees such packets.
+                result["complete"] = end_marker in packet
         finally:
             ready.unlink()
-    return found
+    return result
 
 
 def disks(question: dict[str, Any], canary: bytes) -> dict[str, Any]:
+    """Count the canary on each raw disk and, as a control, in the folders that must contain it."""
     os.sync()
-    found = {}
+    counts = {}
     for device in sorted(Path("/sys/block").iterdir()):
         node = f"/dev/{device.name}"
         if re.match(r"dm-|loop|ram|zram|sr|fd", device.name) or not Path(node).is_block_device():
             continue
-        found[node] = occurrences(node, canary)
+        counts[node] = occurrences(node, canary)
     inside = sum(occurrences(path, canary) for path in files_below(question["holding"]))
-    return {"disks": found, "inside": inside}
+    return {"disks": counts, "inside": inside}
 
 
 def files(question: dict[str, Any], canary: bytes) -> dict[str, Any]:
+    """Return the files, or the journal, that contain the canary, and any recent dump files."""
     holding, dumps, since = [], [], int(time.time()) - question["ago"]
     read = 0
     for path in files_below(question["folders"]):
@@ -94,7 +97,7 @@ def files(question: dict[str, Any], canary: bytes) -> dict[str, Any]:
             if occurrences(path, canary):
                 holding.append(path)
         except OSError:
-            continue  # it is gone
+            continue  # the file has been deleted
         read += 1
     journal = subprocess.run(
         ["journalctl", "--no-pager", "--all", "--output=export", f"--since=@{since}"],
@@ -106,8 +109,8 @@ def files(question: dict[str, Any], canary: bytes) -> dict[str, Any]:
 
 
 def trace(question: dict[str, Any], canary: bytes) -> dict[str, Any]:
-    """Which of the users can attach to the process."""
-    found = {}
+    """Return, for each given user, whether that user can attach to the process with ptrace."""
+    can_attach = {}
     for user in question["users"]:
         child = os.fork()
         if not child:
@@ -121,8 +124,8 @@ def trace(question: dict[str, Any], canary: bytes) -> dict[str, Any]:
                 os.waitpid(question["pid"], 0x40000000)  # __WALL
                 libc.ptrace(_PTRACE_DETACH, question["pid"], None, None)
             os._exit(int(attached))
-        found[user] = os.waitstatus_to_exitcode(os.waitpid(child, 0)[1]) != 0
-    return found
+        can_attach[user] = os.waitstatus_to_exitcode(os.waitpid(child, 0)[1]) != 0
+    return can_attach
 
 
 if __name__ == "__main__":

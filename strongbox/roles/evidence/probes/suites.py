@@ -1,14 +1,15 @@
 """Lists the TLS versions, cipher suites and key exchange groups that ports accept, as JSON.
 
 Runs on hosts: ``python3 -I -c THIS``, see `roles.common.programs`. Standard input has ``ports``,
-with targets as for `ask.py`. Each ClientHello offers what the server has not chosen yet, until it
-refuses. No handshake is completed, so neither a certificate nor a recent OpenSSL is needed.
+with targets as for `ask.py`. Each ClientHello offers only the options that the server has not
+chosen yet, until the server rejects one. No handshake is completed, so neither a certificate nor a
+recent OpenSSL is needed.
 
 For each port, ``versions`` has ``suites`` and ``groups`` by the version's name. Groups are listed
 for TLS 1.3 only. A port that cannot be enumerated has ``absent`` or ``error`` instead.
 
-A port with S suites and G groups of TLS 1.3 takes S + G + 3 connections, and each older version
-two more than it has suites. Only the port's own host asks, so the total grows linearly.
+A port with S suites and G groups of TLS 1.3 takes S + G + 3 connections, and each older version two
+more than it has suites. Each host scans only its own ports, so the total grows linearly.
 """
 
 from __future__ import annotations
@@ -97,21 +98,25 @@ _ANY_CHAIN = (
 # supported_versions, and an empty key_share: the server names the group it wants (RFC 8446, 4.2.8).
 _TLS_13 = ((43, b"\2\3\4"), (51, b"\0\0"))
 _ALERT = b"\x15"
-# A member of a ZooKeeper quorum takes one connection after the other.
+# A ZooKeeper quorum port serves one connection at a time.
 _TIMEOUT_S, _QUORUM_TIMEOUT_S = 20.0, 60.0
 
 
 class AbsentError(OSError):
-    """No connection could be made."""
+    """No TCP connection to the port could be made."""
 
 
 class ServerHello(NamedTuple):
+    """The TLS version, cipher suite and key exchange group that a server chose."""
+
     version: int
     suite: int
     group: int
 
 
 class Port:
+    """Sends ClientHellos to one port, each on a new connection."""
+
     def __init__(self, target: dict[str, Any]) -> None:
         self.name: str = target["name"]
         self._address = (target["name"], target["port"])
@@ -119,12 +124,12 @@ class Port:
         self._last_accepted = b""
 
     def server_hello(self, hello: bytes) -> ServerHello | None:
-        """Return the server's choices, or None if it refuses.
+        """Send a ClientHello and return the server's choices, or None if the server rejects it.
 
         A server also closes without an alert when it is at a connection limit or is stopping. That
-        counts as a refusal only if it happens twice, around a ClientHello that is still accepted.
+        counts as a rejection only if it happens twice, around a ClientHello that is still accepted.
 
-        :raises OSError, ValueError: if it does neither.
+        :raises OSError, ValueError: if the server neither accepts nor rejects the ClientHello.
         """
         if not (record := self._exchange(hello)):
             if self._last_accepted and self._exchange(self._last_accepted)[:1] in (b"", _ALERT):
@@ -139,7 +144,9 @@ class Port:
             raise ValueError("its ServerHello is truncated") from None
 
     def _exchange(self, hello: bytes) -> bytes:
-        """Return the first record of the response; empty if the server closes without one."""
+        """Send a ClientHello and return the first TLS record received; empty if the
+        server closes.
+        """
         try:
             connection = socket.create_connection(self._address, self._timeout)
         except OSError as error:
@@ -156,19 +163,22 @@ def _parse_hello(record: bytes) -> ServerHello:
     if record[0] != 0x16 or record[5] != 2:
         raise ValueError("it does not answer with TLS")
     body = record[9 : 9 + int.from_bytes(record[6:9], "big")]
-    at = 35 + body[34]  # after the version, the random bytes and the session ID
-    (version,), (suite,) = struct.unpack_from(">H", body), struct.unpack_from(">H", body, at)
-    at += 5  # the suite, the compression method and the length of the extensions
+    offset = 35 + body[34]  # after the version, the random bytes and the session ID
+    (version,), (suite,) = struct.unpack_from(">H", body), struct.unpack_from(">H", body, offset)
+    offset += 5  # the suite, the compression method and the length of the extensions
     group = 0
-    while at < len(body):
-        kind, size = struct.unpack_from(">HH", body, at)
+    while offset < len(body):
+        kind, size = struct.unpack_from(">HH", body, offset)
         if kind == 51:
-            (group,) = struct.unpack_from(">H", body, at + 4)
-        at += 4 + size
+            (group,) = struct.unpack_from(">H", body, offset + 4)
+        offset += 4 + size
     return ServerHello(version, suite, group)
 
 
 def _accepted(offers: Iterable[int], choose: Callable[[tuple[int, ...]], int | None]) -> list[int]:
+    """Return the offers that a server accepts, by removing each one it chooses and offering the
+    rest.
+    """
     remaining, chosen = list(offers), []
     while remaining and (choice := choose(tuple(remaining))) is not None:
         if choice not in remaining:
@@ -179,6 +189,7 @@ def _accepted(offers: Iterable[int], choose: Callable[[tuple[int, ...]], int | N
 
 
 def _of_tls_13(port: Port) -> dict[str, list[str]]:
+    """Return the cipher suites and key exchange groups that a port accepts with TLS 1.3."""
     names = ALL_GROUPS
 
     def offer(suites: Iterable[int], groups: Iterable[int]) -> ServerHello | None:
@@ -195,30 +206,35 @@ def _of_tls_13(port: Port) -> dict[str, list[str]]:
 
 
 def _of_older_versions(port: Port) -> dict[str, dict[str, list[str]]]:
-    """A server answers with its newest version up to the offered one, so that one is tried next."""
-    every = (*SUITES_12,)
+    """Return the cipher suites that a port accepts with each TLS version before 1.3.
+
+    A server answers with its newest version up to the offered one, so the next offer is the version
+    below its answer.
+    """
+    all_suites = (*SUITES_12,)
 
     def offer(version: int, suites: tuple[int, ...]) -> ServerHello | None:
         hello = greeting(version, suites, port.name, (*CLASSICAL_GROUPS,), (_ANY_CHAIN,))
         return port.server_hello(hello)
 
-    def suites_of(version: int) -> list[int]:
+    def accepted_suites(version: int) -> list[int]:
         return _accepted(
-            every,
+            all_suites,
             lambda some: it.suite if (it := offer(version, some)) and it[0] == version else None,
         )
 
-    found, newest = {}, max(_OLDER_VERSIONS)
-    while newest in _OLDER_VERSIONS and (first := offer(newest, every)):
+    by_version, newest = {}, max(_OLDER_VERSIONS)
+    while newest in _OLDER_VERSIONS and (first := offer(newest, all_suites)):
         if first.version > newest or first.version not in _OLDER_VERSIONS:
             raise ValueError(f"it answers with the version 0x{first.version:04X}")
-        names = [SUITES_12[it] for it in suites_of(first.version)]
-        found[_OLDER_VERSIONS[first.version]] = {"suites": names, "groups": []}
+        names = [SUITES_12[it] for it in accepted_suites(first.version)]
+        by_version[_OLDER_VERSIONS[first.version]] = {"suites": names, "groups": []}
         newest = first.version - 1
-    return found
+    return by_version
 
 
 def enumerate_port(target: dict[str, Any]) -> dict[str, Any]:
+    """Return the TLS versions, suites and groups that a port accepts, or why the scan failed."""
     port = Port(target)
     try:
         versions = {"1.3": _of_tls_13(port), **_of_older_versions(port)}
