@@ -1,0 +1,1 @@
+"""Adoption: moves a running cluster that strongbox did not install onto new hosts."""

@@ -1,4 +1,4 @@
-"""How far a cluster that somebody else installed is on its way to our brokers. Pure."""
+"""Determines the current and the next phase in the takeover of an existing cluster. Pure."""
 
 from __future__ import annotations
 
@@ -11,7 +11,7 @@ from strongbox.roles.common.text import few
 
 Phase = Takeover
 
-#: What tells how far a host is.
+#: The properties that show which phase a broker is configured for.
 PROPERTIES = (
     "listener.security.protocol.map",
     "inter.broker.listener.name",
@@ -24,37 +24,42 @@ _WEAKER = {MIN_ISR: "1", "unclean.leader.election.enable": "true"}
 
 
 def configured(properties: Mapping[str, str], ours: Collection[str] = ()) -> Phase:
-    """As a broker is. That does not tell the phases before `SHARED` apart.
+    """Return the takeover phase that a broker's properties are written for.
 
-    :param ours: hosts of our controllers.
+    All phases before `SHARED` look the same, and are reported as `JOINED`.
+
+    :param ours: the host names of the new controllers.
     """
-    found = [item.partition(":") for item in properties.get(PROTOCOLS, "").split(",")]
-    plain = {name for name, _, protocol in found if protocol == "PLAINTEXT"}
+    protocols = [item.partition(":") for item in properties.get(PROTOCOLS, "").split(",")]
+    plain = {name for name, _, protocol in protocols if protocol == "PLAINTEXT"}
     if not plain:
         zookeeper = ZOOKEEPER in properties and ZOOKEEPER_TLS not in properties
         return Phase.CLOSED if zookeeper else Phase.OWN
     if properties.get(BETWEEN_BROKERS) not in plain:
         return Phase.ALONE
-    known = {server.rpartition(":")[0] for server in properties.get(SERVERS, "").split(",")}
-    return Phase.SHARED if known.intersection(ours) else Phase.JOINED
+    controller_hosts = {
+        server.rpartition(":")[0] for server in properties.get(SERVERS, "").split(",")
+    }
+    return Phase.SHARED if controller_hosts.intersection(ours) else Phase.JOINED
 
 
 @dataclass(frozen=True)
 class Standing:
-    """
-    :param serves: all our brokers are in the cluster.
-    :param ours: their numbers; any other is an old one.
-    :param lead: who leads partitions.
-    :param have: who has copies.
-    :param tried: not all brokers reached one another when that was tried.
-    :param unfinished: the last run did not come to its end.
-    :param configured: the phase that our brokers are in by their configuration.
-    :param old: ``host:port`` of the old brokers that run, by number, as far as it is known.
-    :param plaintext: why the ports without TLS cannot close yet, a line for each.
-    :param refused: what was done lately that no right allows, a line for each.
-    :param strange: rights and users that anybody can have made, and nobody declared, the same way.
-    :param quorum: the cluster has controllers, and whether there are any of ours.
-    :param old_votes: numbers of old controllers that have a vote.
+    """The observed progress of the takeover of an existing cluster.
+
+    :param serves: all new brokers have joined the cluster.
+    :param ours: the IDs of the new brokers; any other is an old one.
+    :param lead: the brokers that lead partitions.
+    :param have: the brokers that hold replicas.
+    :param tried: the last connectivity test between the brokers failed.
+    :param unfinished: the last run did not finish.
+    :param configured: the phase that the new brokers are configured for.
+    :param old: ``host:port``, where known, of the old brokers that still run, by ID.
+    :param plaintext: the reasons why the plaintext ports cannot close yet, one line each.
+    :param refused: recent requests that no ACL allows, one line each.
+    :param strange: undeclared ACLs and SCRAM users, which anyone could have created, one line each.
+    :param quorum: whether the cluster uses KRaft, and whether new controllers are declared.
+    :param old_votes: the IDs of the old controllers that are still voters.
     """
 
     serves: bool
@@ -73,8 +78,13 @@ class Standing:
 
 
 def hidden(there: Iterable[str], shown: Iterable[str]) -> str:
-    """What to do about topics that brokers have on their disks, and do not show; empty when there
-    are none. A run would leave them behind."""
+    """Return a message about topics that are on the brokers' disks but not listed; empty if none.
+
+    A takeover would leave such topics behind.
+
+    :param there: the topics on disk.
+    :param shown: the topics in the brokers' metadata.
+    """
     names = sorted({*there} - {*shown})
     if not names:
         return ""
@@ -86,20 +96,21 @@ def hidden(there: Iterable[str], shown: Iterable[str]) -> str:
 
 
 def weaker(topics: Mapping[str, Sequence[Setting]]) -> list[str]:
-    """Topics that may lose what they have acknowledged, by settings of their own."""
-    found: dict[str, list[str]] = {}
+    """Return warnings about topics whose own settings allow the loss of acknowledged records."""
+    topics_by_setting: dict[str, list[str]] = {}
     for topic, settings in sorted(topics.items()):
         for item in settings:
             if item.source == OF_TOPIC and _WEAKER.get(item.name) == item.value:
-                found.setdefault(f"{item.name}={item.value}", []).append(topic)
+                topics_by_setting.setdefault(f"{item.name}={item.value}", []).append(topic)
     return [
         f"{few(topics)}: the topic-level {setting} is kept, so the loss of one broker can lose "
         "messages: after run 3, change it in access_topics"
-        for setting, topics in found.items()
+        for setting, topics in topics_by_setting.items()
     ]
 
 
 def present(of: Standing) -> Phase:
+    """Return the takeover's current phase, from the configuration, replica placement and voters."""
     if of.configured >= Phase.ALONE:
         return of.configured
     shared = Phase.SHARED if of.old_votes else Phase.KEPT
@@ -107,23 +118,28 @@ def present(of: Standing) -> Phase:
         return shared if of.configured is Phase.SHARED else Phase.APART
     ours = {*of.ours}
     if {*of.lead} <= ours:
-        if not {*of.have} <= ours:  # until the old brokers are gone, they may get new topics
+        if not {*of.have} <= ours:  # old brokers may get new topics until they are gone
             return Phase.LEAD
         return shared if of.configured is Phase.SHARED else Phase.MOVED
     return Phase.FOLLOW if ours & {*of.have} else Phase.JOINED
 
 
 def goal(of: Standing, back: bool, may_close: bool = False) -> Phase | str:
-    """The phase that a run brings the cluster to, or why there is none. One that a run did not
-    finish comes first.
+    """Return the takeover phase that this run should reach, or the reason why it cannot proceed.
 
-    :param may_close: the operator has confirmed what cannot be undone.
+    A phase that an earlier run did not finish comes first.
+
+    :param may_close: the operator has confirmed the steps that cannot be rolled back.
     """
-    ours, now = {*of.ours}, present(of)
+    ours, current = {*of.ours}, present(of)
     if back:
         if of.configured >= Phase.SHARED:
-            gone = of.configured > Phase.ALONE or (of.quorum[0] and not of.old_votes)
-            return f"rollback is no longer possible: {now.meaning}" if gone else Phase.MOVED
+            is_irreversible = of.configured > Phase.ALONE or (of.quorum[0] and not of.old_votes)
+            return (
+                f"rollback is no longer possible: {current.meaning}"
+                if is_irreversible
+                else Phase.MOVED
+            )
         if ours & {*of.lead}:
             return Phase.FOLLOW
         if ours & {*of.have}:
@@ -132,19 +148,19 @@ def goal(of: Standing, back: bool, may_close: bool = False) -> Phase | str:
             "nothing is left to roll back, as the old brokers have all partitions: to remove the "
             "new brokers from the cluster, stop them (sudo systemctl disable --now kafka)"
         )
-    if now is Phase.APART or (of.tried and now < Phase.LEAD):
+    if current is Phase.APART or (of.tried and current < Phase.LEAD):
         return Phase.JOINED
-    if now < Phase.LEAD or (of.unfinished and now < Phase.ALONE):
+    if current < Phase.LEAD or (of.unfinished and current < Phase.ALONE):
         return Phase.LEAD
-    if now is Phase.LEAD:
+    if current is Phase.LEAD:
         return Phase.MOVED
     if of.configured >= Phase.SHARED and not of.serves:
         return of.configured
-    return _alone(of, now, may_close)
+    return _alone(of, current, may_close)
 
 
 def _alone(of: Standing, now: Phase, may_close: bool) -> Phase | str:
-    """What comes once the old brokers have no partitions."""
+    """Return the next phase once the old brokers have no partitions, or what must be done first."""
     if now is Phase.CLOSED:
         return (
             "only the metadata is left to take over: to migrate it to your own KRaft controllers, "
@@ -170,13 +186,13 @@ def _alone(of: Standing, now: Phase, may_close: bool) -> Phase | str:
         )
     if of.old:
         names = ", ".join(f"{id_} ({at})" if at else str(id_) for id_, at in sorted(of.old.items()))
-        slowly = (
+        slow_stop_note = (
             ". They can no longer reach a controller, so they stop only when systemd kills them, "
             "by default after 90 s; no messages are lost"
         )
         return (
             "stop and disable Kafka on the old hosts, so that it does not start at boot: brokers "
-            f"{names} are still running{slowly if of.quorum[0] else ''}"
+            f"{names} are still running{slow_stop_note if of.quorum[0] else ''}"
         )
     if now < Phase.ALONE:
         return Phase.ALONE

@@ -1,0 +1,1 @@
+"""The Kafka Connect worker role: settings, configuration files, REST API access and restarts."""

@@ -1,4 +1,4 @@
-"""The workers: configured everywhere first, then started and rolled one by one."""
+"""Deploy steps for Connect workers: configure all, start stopped ones, then restart in turn."""
 
 from __future__ import annotations
 
@@ -10,11 +10,11 @@ restart_all, take_over = CONNECT.restart_all, CONNECT.take_over
 
 
 def roll(workers: Workers, stores_due: OfHost) -> None:
-    """Called by every host: starts what is down, then restarts what is outdated."""
+    """Start stopped Connect workers, then restart outdated ones. Call on every host."""
     start_down(workers, lambda _: False)
     CONNECT.roll(workers, stores_due)
 
 
 def start_down(workers: Workers, closed: OfHost) -> None:
-    """Called by every host; no worker has data that another would need."""
+    """Start the stopped Connect workers, in any order, as they keep no data. Call on every host."""
     CONNECT.start_down(workers, (), closed)

@@ -1,4 +1,4 @@
-"""What a verification finds of a worker."""
+"""Checks that a Connect worker's REST API admits only the declared operators."""
 
 from __future__ import annotations
 
@@ -13,10 +13,12 @@ from strongbox.roles.connect.files import ConnectHost
 
 
 def let_in(server: str, asks: str, identity: Sequence[str]) -> list[str]:
-    """
-    :param server: ``host:port`` of a REST port.
-    :param asks: another host, which is neither an operator's nor a worker.
-    :param identity: its key store, truststore and password, signed by the port's authority.
+    """Return a finding if a worker's REST API accepts a host that is neither operator nor worker.
+
+    :param server: ``host:port`` of the REST API.
+    :param asks: the host that sends the request.
+    :param identity: that host's keystore, truststore and password file. Its certificate is from the
+        CA that the REST API trusts.
     """
     try:
         refused = refused_question(server, identity).of(inventory.get_host(asks))
@@ -36,18 +38,20 @@ def let_in(server: str, asks: str, identity: Sequence[str]) -> list[str]:
 
 
 def judge_rest_api(node: ConnectHost, asks: str, identity: Sequence[str]) -> Judgement:
-    """Try a broker's certificate at the worker, and compare the list that the worker enforces."""
-    wrong = let_in(node.server, asks, identity)
+    """Check that the REST API rejects a broker's certificate and lists only declared operators."""
+    findings = let_in(node.server, asks, identity)
     try:
         entries = operators_question().of(inventory.get_host(node.worker.name))
     except Untold as error:
-        return Judgement(wrong, Observed(0, ""), unclear=[str(error)])
+        return Judgement(findings, Observed(0, ""), unclear=[str(error)])
     if entries is None:
-        wrong.append(f"{node.server} enforces no list of operators: run deploys/site.py")
-    wrong += [
+        findings.append(f"{node.server} enforces no list of operators: run deploys/site.py")
+    findings += [
         f"{node.server} accepts the {entry}, who is not declared: run deploys/site.py"
         for entry in entries or ()
         if entry not in node.operators.entries
     ]
     listed = ", ".join(entries or ()) or "nobody"
-    return Judgement(wrong, Observed(1, f"tried with the certificate of {asks}; listed: {listed}"))
+    return Judgement(
+        findings, Observed(1, f"tried with the certificate of {asks}; listed: {listed}")
+    )

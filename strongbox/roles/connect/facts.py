@@ -1,4 +1,4 @@
-"""What a worker's host is asked."""
+"""Builds the probes for the state and health of Connect workers."""
 
 from __future__ import annotations
 
@@ -24,14 +24,15 @@ def worker_question(node: ConnectHost) -> Question[SeenWorker]:
 
 
 def others_question(node: ConnectHost) -> Question[dict[str, str]]:
-    """Other workers that are not healthy, with the reason."""
+    """Return the probe that lists the other workers that are unhealthy, each with the reason."""
     return question(unwell, [*node.others], [*node.identity], blank={})
 
 
 def refused_question(server: str, identity: Sequence[str]) -> Question[bool | None]:
-    """Whether the REST API refuses that certificate.
+    """Return the probe for whether a worker's REST API rejects a certificate.
 
-    :param identity: of a host that has nothing to do there.
+    :param identity: the keystore, truststore and password file of a host that should have no
+        access.
     """
     return question(refuses, server, [*identity], blank=None)
 

@@ -1,4 +1,4 @@
-"""What lies on a worker of Kafka Connect: folders, configuration and unit. Pure."""
+"""Renders a Connect worker's directories, configuration and systemd unit. Pure."""
 
 from __future__ import annotations
 
@@ -21,10 +21,10 @@ from strongbox.roles.connect.operators import LIST, Operators
 from strongbox.roles.connect.settings import ConnectSettings
 
 USER = ConnectSettings.unit
-#: Name that all workers have in Kafka.
+#: The Kafka principal that all workers share.
 PRINCIPAL = "connect"
-REST, KAFKA = "rest", "kafka"  # stores
-#: Plugins, each in a folder that is named by what is in it.
+REST, KAFKA = "rest", "kafka"  # the names of the worker's keystores
+#: Holds the plugins, each in a directory named after its content.
 PLUGINS = f"{SOFTWARE}/plugins"
 CONFIG = "worker.properties"
 
@@ -32,16 +32,18 @@ _TEMPLATES = templates(Path(__file__).parent / "templates")
 
 
 class Layout(Folders):
+    """The directories of the Connect service."""
+
     service = USER
 
 
 def group(cluster: str) -> str:
-    """Of its workers, in Kafka. A connector called like the cluster has another one."""
+    """Return the workers' group.id, which differs from that of a connector named as the cluster."""
     return f"workers-{cluster}"
 
 
 def rights(cluster: str) -> list[str]:
-    """Of its workers in Kafka, as `access_acls` has them."""
+    """Return the ACLs that the workers need, in the syntax of `access_acls`."""
     name = group(cluster)
     return [
         f"Read group {name}",
@@ -52,12 +54,12 @@ def rights(cluster: str) -> list[str]:
 
 @dataclass(frozen=True)
 class Worker:
-    """What whoever works with connectors needs to know of a worker.
+    """A Connect worker's address, paths and internal topics, for the code that manages connectors.
 
-    :param name: its host's in the inventory.
-    :param hostname: its host's in certificates.
-    :param plugins: folders below `PLUGINS` whose connectors it offers, each with one folder in it
-        for each plugin.
+    :param name: the host's name in the inventory.
+    :param hostname: the host's name in certificates.
+    :param plugins: the directories below `PLUGINS` that the worker loads, each with one
+        subdirectory per plugin.
     """
 
     name: str
@@ -69,7 +71,7 @@ class Worker:
 
     @property
     def server(self) -> str:
-        """``host:port`` of its REST port."""
+        """The ``host:port`` of the worker's REST API."""
         return f"{self.hostname}:{self.port}"
 
     @property
@@ -78,48 +80,52 @@ class Worker:
 
     @property
     def secrets(self) -> str:
-        """Folder, of root, below which connectors' secrets lie. Workers can read its files, whose
-        group is theirs, and connectors can refer to them as ``${dir:FOLDER:FILE}``."""
+        """The root-owned directory that holds the connectors' secrets.
+
+        The worker's group can read its files, and connectors refer to them as
+        ``${dir:FOLDER:FILE}``.
+        """
         return f"{self.layout.root}/secrets"
 
     def store(self, name: str) -> str:
-        """A key store's path without the ending, from which `HostCertificates.paths` makes those of
-        its files.
+        """Return a keystore's path without extension, which `HostCertificates.paths` completes.
 
-        :param name: ``rest`` for the REST port and other workers, ``kafka`` for brokers, or
-            ``connector-NAME`` for what that connector shows brokers.
+        :param name: ``rest`` for the REST API and other workers, ``kafka`` for brokers, or
+            ``connector-NAME`` for the certificate that this connector presents to brokers.
         """
         return f"{self.layout.tls}/{name}"
 
     @property
     def group(self) -> str:
+        """The group.id of the cluster's workers."""
         return group(self.cluster)
 
     @property
     def configs(self) -> str:
-        """Topic; whoever writes there declares connectors."""
+        """The topic of connector configurations. Write access to it allows creating connectors."""
         return f"{self.group}-configs"
 
     @property
     def offsets(self) -> str:
-        """Topic."""
+        """The topic of the source connectors' offsets."""
         return f"{self.group}-offsets"
 
     @property
     def status(self) -> str:
-        """Topic."""
+        """The topic of connector and task states."""
         return f"{self.group}-status"
 
 
 @dataclass(frozen=True, kw_only=True)
 class ConnectHost(JavaHost):
-    """
-    :param brokers: ``host:port`` of the listener that workers come in by.
-    :param copies: of the workers' own topics.
-    :param rest: the store of its REST port, always PKCS#12: Jetty opens it.
-    :param kafka: what it shows brokers.
-    :param others: ``host:port`` of each other worker's REST port.
-    :param operators: who may call its REST API.
+    """Everything that is needed to configure one Connect worker.
+
+    :param brokers: ``host:port`` of the broker listeners that workers connect to.
+    :param copies: the replication factor of Connect's internal topics.
+    :param rest: the store of the REST API; always PKCS#12, as Jetty opens it.
+    :param kafka: the store with the certificate that the worker presents to brokers.
+    :param others: ``host:port`` of each other worker's REST API.
+    :param operators: the principals that may call the REST API.
     """
 
     folders = Layout
@@ -134,17 +140,17 @@ class ConnectHost(JavaHost):
 
     @property
     def properties(self) -> str:
-        """Path of its configuration."""
+        """The path of worker.properties."""
         return f"{self.layout.config}/{CONFIG}"
 
     @property
     def server(self) -> str:
-        """``host:port`` of its REST port."""
+        """The ``host:port`` of the worker's REST API."""
         return self.worker.server
 
     @property
     def identity(self) -> Sequence[str]:
-        """By which this host's programs ask workers: key store, truststore and password."""
+        """The keystore, truststore and password file with which this host calls REST APIs."""
         return self.rest.keystore, self.rest.truststore, self.rest.password
 
     @property
@@ -154,18 +160,21 @@ class ConnectHost(JavaHost):
 
 
 def wanted(host: ConnectHost) -> list[ManagedDirectory | ManagedFile]:
-    """Folders and files in the order in which they must be written."""
+    """Return a worker's directories and files, in the order in which they must be written."""
     folders = host.layout.directories(host.layout.records)
     return [*folders, *host.operators.files(), *_service(host)[0]]
 
 
 def started_with(host: ConnectHost) -> dict[str, str]:
-    """See `Rendered.service`."""
+    """Return the digests that an up-to-date worker recorded at its start; see
+    `Rendered.service`.
+    """
     return _service(host)[1]
 
 
 def _service(host: ConnectHost) -> tuple[list[ManagedFile], dict[str, str]]:
-    words = {
+    """Return the files whose change needs a restart, and the digests to be recorded at a start."""
+    template_vars = {
         "title": "worker",
         "store_type": store_type(host.kafka),
         "writable": [host.layout.root],
@@ -174,5 +183,5 @@ def _service(host: ConnectHost) -> tuple[list[ManagedFile], dict[str, str]]:
         "credentials": f"/run/strongbox-{USER}/credentials",
         "operators_file": LIST,
     }
-    rendered = Rendered(host, _TEMPLATES, words)
+    rendered = Rendered(host, _TEMPLATES, template_vars)
     return rendered.service(*rendered.of_config("log4j.properties", CONFIG))

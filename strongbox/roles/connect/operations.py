@@ -1,4 +1,4 @@
-"""What is the workers' own in how they start and restart."""
+"""The Connect-specific steps of starts and restarts: readiness and the health check."""
 
 from __future__ import annotations
 
@@ -22,14 +22,14 @@ _READY_S = 30
 
 
 def ready_command(node: ConnectHost) -> str:
-    """Shell command, for root, that succeeds once the worker is healthy."""
-    asked = programs.command(_READY, _READY_S, node.server, *node.identity)
-    return f"{listens_command(node.worker.port)} && {asked} 2>/dev/null"
+    """Return a root shell command that succeeds once the worker is healthy."""
+    health_check = programs.command(_READY, _READY_S, node.server, *node.identity)
+    return f"{listens_command(node.worker.port)} && {health_check} 2>/dev/null"
 
 
 def _refused(name: str, workers: Workers) -> Refusal | None:
-    ill = others_question(workers[name]).of(inventory.get_host(name))
-    return plan.gate(name, known(ill, "whether the other workers are healthy"))
+    unhealthy = others_question(workers[name]).of(inventory.get_host(name))
+    return plan.gate(name, known(unhealthy, "whether the other workers are healthy"))
 
 
 CONNECT: Lifecycle[ConnectHost, SeenWorker] = Lifecycle(

@@ -1,8 +1,8 @@
-"""The files from which a worker's RestGate learns who may call its REST API.
+"""Writes the files that tell a worker's RestGate which operators may call the REST API.
 
-It reads them for each request, so they change without a restart. A revocation is a file of its own,
-which only `strongbox revoke --lift` removes: like a DENY ACL, it outlasts a run from an older copy
-of the revocation list.
+RestGate reads them for each request, so changes need no restart. Each revocation is a file of its
+own, which only `strongbox revoke --lift` removes: like a DENY ACL, it survives a run from an older
+copy of the revocation list.
 """
 
 from __future__ import annotations
@@ -27,7 +27,10 @@ _REVOKED = "# Lifted only by: strongbox revoke --lift"
 
 @dataclass(frozen=True)
 class Operators:
-    """Principals by what they may do. Those that are not operators are ignored."""
+    """The principals with full, read-only or revoked access to the REST API.
+
+    Principals other than NAME@operators are ignored.
+    """
 
     full: Collection[str] = ()
     viewers: Collection[str] = ()
@@ -35,14 +38,14 @@ class Operators:
 
     @property
     def entries(self) -> list[str]:
-        """The lines of the list."""
+        """The lines of the access list file: ``operator NAME`` or ``viewer NAME``."""
         return [
             *(f"operator {name}" for name in _operators(self.full)),
             *(f"viewer {name}" for name in _operators(self.viewers)),
         ]
 
     def files(self) -> list[ManagedFile]:
-        """Return the revocations, then the list."""
+        """Return the files to write: one per revocation, then the access list."""
         lines = [
             "# Who may call the REST API. Written by strongbox: a change made here is undone.",
             *self.entries,
@@ -65,7 +68,7 @@ def _revocation(principal: str) -> str:
 
 
 def revoke_command(principal: str, dry: bool = False) -> str:
-    """Return the command, for root on a worker, that blocks an operator.
+    """Return the root shell command that blocks an operator from a worker's REST API.
 
     A host without a worker yet gets the revocation from its first run.
     """

@@ -1,4 +1,4 @@
-"""What workers add to a verification of their hosts."""
+"""Registers the check of a Connect worker's REST API access."""
 
 from __future__ import annotations
 
@@ -17,6 +17,8 @@ REST = Check(
 
 
 class RestPort(Part):
+    """Adds the REST API access check to each Connect worker."""
+
     checks = (REST,)
 
     @property
@@ -24,7 +26,9 @@ class RestPort(Part):
         worker = self.here.worker
         if worker is None:
             return ()
-        asks, broker = next(iter(self.here.brokers.items()))
+        broker_name, broker = next(iter(self.here.brokers.items()))
         store = broker.stores.internal
-        shown = store.keystore, store.truststore, store.password
-        return (RoleClaim(REST, partial(evidence.judge_rest_api, worker, asks, shown)),)
+        credentials = store.keystore, store.truststore, store.password
+        return (
+            RoleClaim(REST, partial(evidence.judge_rest_api, worker, broker_name, credentials)),
+        )

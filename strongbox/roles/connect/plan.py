@@ -1,4 +1,4 @@
-"""When a worker may not restart. Pure."""
+"""Decides whether a Connect worker may restart. Pure."""
 
 from __future__ import annotations
 
@@ -15,12 +15,12 @@ class Reason(Enum):
 
 
 def gate(target: str, ill: Mapping[str, str]) -> Refusal | None:
-    """Whether the others can do the work of *target* now: None, or the reason why not.
+    """Refuse the restart of the worker *target* if another worker is unhealthy; else return None.
 
-    :param ill: other workers that are not healthy, with what they say.
+    :param ill: the error message of each unhealthy other worker.
     """
     if not ill:
         return None
-    told = "; ".join(f"{server}: {why}" for server, why in sorted(ill.items()))
+    details = "; ".join(f"{server}: {reason}" for server, reason in sorted(ill.items()))
     remedy = "fix that worker (sudo systemctl status kafka-connect), or remove it"
-    return Refusal(target, Reason.OTHERS_ILL, f"{told}: {remedy} from the group connect")
+    return Refusal(target, Reason.OTHERS_ILL, f"{details}: {remedy} from the group connect")

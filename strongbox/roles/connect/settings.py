@@ -1,4 +1,4 @@
-"""Settings of a worker of Kafka Connect, and what cannot work across the cluster's workers."""
+"""The settings of a Kafka Connect worker, and their validation across all workers."""
 
 from __future__ import annotations
 
@@ -15,7 +15,7 @@ from strongbox.roles.common.settings import Names, Port, disagreements
 
 _LEAST_HEAP_MIB = 256
 _ARCHIVE = ("archive", "archive_sha512")
-# What strongbox sets itself, and what would open what it closes.
+# Properties that strongbox manages, or that would weaken its protections.
 _REFUSED = (
     (r"(listeners|rest\.|admin\.listeners|access\.control|response\.http).*",
      "strongbox manages access to the REST API; set its port with connect_port"),
@@ -101,12 +101,12 @@ class ConnectSettings(ServiceSettings):
     @classmethod
     @override
     def key(cls, field: str) -> str:
-        """Workers have the software that brokers have, which is named once."""
+        """Return a field's name in host data. Workers share the brokers' archive settings."""
         return f"kafka_{field}" if field in _ARCHIVE else super().key(field)
 
 
 def problems(hosts: Mapping[str, ConnectSettings]) -> list[str]:
-    """What cannot work across the cluster's workers, one line each."""
+    """Return one message per setting that must be equal on all workers, but differs."""
     shared = ["port", "operators", "viewers", "rebalance_delay_s", "config"]
     return [
         f"connect_{field} differs between {who}: set it once for the group connect"

@@ -1,0 +1,1 @@
+"""The KRaft controller role: settings, configuration files, quorum membership and restarts."""

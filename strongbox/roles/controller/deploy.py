@@ -1,4 +1,4 @@
-"""The controllers: configured everywhere first, then started and rolled one by one."""
+"""Deploy steps for KRaft controllers: starts, rolling restarts and changes to the voters."""
 
 from __future__ import annotations
 
@@ -37,12 +37,14 @@ restart_all, take_over = CONTROLLER.restart_all, CONTROLLER.take_over
 def let_vote(
     quorum: Quorum | None, ours: Collection[int], taken: Collection[int], first: bool = False
 ) -> None:
-    """Called by every host, before controllers come to those of somebody else.
+    """Make an adopted cluster's quorum dynamic, so that new controllers can join as voters.
 
-    :param quorum: of the one host that asks.
-    :param ours: numbers of the controllers that come.
-    :param taken: those that the others' brokers and controllers have, as far as they are declared.
-    :param first: whether none of ours has run yet, so that whoever votes is one of the others.
+    Call on every host. Raises OperationError if a new controller's ID is already in use.
+
+    :param quorum: set only on the host that sends the requests.
+    :param ours: the IDs of the new controllers.
+    :param taken: the declared IDs of the adopted cluster's brokers and controllers.
+    :param first: no new controller has run yet, so every present voter is an old one.
     """
     if first and quorum:
         taken = {*taken, *(item.id for item in votes(host.name, quorum).voters)}
@@ -63,9 +65,11 @@ def let_vote(
 def take_votes(
     quorum: Quorum | None, ours: Collection[int], old: Collection[int], of_ours: bool = False
 ) -> None:
-    """Called by every host; see `votes_taken`.
+    """Remove the old controllers from the voters or, with *of_ours*, the new ones.
 
-    :param quorum: of the one host that asks.
+    Call on every host; see `votes_taken`.
+
+    :param quorum: set only on the host that sends the requests.
     """
     if quorum:
         votes_taken(
@@ -82,8 +86,9 @@ def take_votes(
 def roll(
     controllers: Controllers, brokers_have_data: Callable[[], bool], stores_due: OfHost
 ) -> None:
-    """Called by every host: starts what is down, then restarts what is outdated, the active one
-    last.
+    """Start stopped controllers, then restart outdated ones, the active one last.
+
+    Call on every host.
     """
     if problems := _changes_refused(CONTROLLER.look(controllers), controllers):
         raise OperationError("\n    ".join([*problems, "Nothing was changed."]))
@@ -92,24 +97,28 @@ def roll(
 
 
 def settle_min_isr(controllers: Controllers) -> None:
-    """Called by every host, when the brokers are in sync: a higher value would end writes to
-    partitions that have fewer copies in sync. What is left to the operator then is told."""
+    """Apply the cluster's min.insync.replicas, and unregister removed controllers.
+
+    Also warns of an upgrade that is not finalised. Call on every host once the brokers are in sync:
+    a higher value would block writes to partitions with fewer in-sync replicas.
+    """
     if host.name == next(filter(in_run, controllers), None):
         set_min_isr(name="Kafka controller: min.insync.replicas", controllers=controllers)
         completed(name="Kafka controller: unregister removed controllers", controllers=controllers)
 
 
 def dismiss(controllers: Controllers, brokers_tell: Callable[[], bool] = lambda: True) -> None:
-    """Called by every host: none of them runs any more, and none has data that it could go on with.
+    """Stop all controllers and delete their configuration and data, to roll back to ZooKeeper.
 
-    Their configurations go first and everywhere: what that leaves undone is finished by any run of
-    all hosts. Without the others, brokers would take over from controllers that still decide.
+    Call on every host. The configurations are removed first, on all hosts, so that any later full
+    run can finish the job. A partial run is refused: brokers would take over from controllers that
+    are still active.
 
-    :param brokers_tell: whether any broker has a configuration, which says that the cluster has not
-        left ZooKeeper; asked only when a controller has data.
+    :param brokers_tell: whether any broker has a configuration, which shows that the cluster has
+        not left ZooKeeper; called only if a controller has data.
     """
-    seen = CONTROLLER.look(controllers)
-    kept = [name for name, item in seen.items() if item.has_data]
+    observed = CONTROLLER.look(controllers)
+    kept = [name for name, item in observed.items() if item.has_data]
     if kept and not brokers_tell():
         raise OperationError(
             f"{', '.join(kept)}: these controllers have data, and no host has a configuration that "
@@ -118,9 +127,9 @@ def dismiss(controllers: Controllers, brokers_tell: Callable[[], bool] = lambda:
             "you are sure that it was not, empty the controllers' data folders: after a finalised "
             "migration, that would destroy the cluster's metadata. Nothing was changed"
         )
-    if left := [name for name, item in seen.items() if is_there(item) and not in_run(name)]:
+    if excluded := [name for name, item in observed.items() if is_there(item) and not in_run(name)]:
         raise OperationError(
-            f"{', '.join(left)}: these controllers remain from an unfinished rollback to "
+            f"{', '.join(excluded)}: these controllers remain from an unfinished rollback to "
             "ZooKeeper: run without --limit and --exclude. Nothing was changed"
         )
     for name, step, done in (
@@ -133,7 +142,10 @@ def dismiss(controllers: Controllers, brokers_tell: Callable[[], bool] = lambda:
 
 
 def restart_of_active(controllers: Controllers) -> Callable[[], Commands] | None:
-    """How the present host's controller restarts, if that is the active one, and can."""
+    """Return a function that restarts this host's controller, if it is active and configured.
+
+    Return None on all other hosts.
+    """
     seen = CONTROLLER.look(controllers)
     if host.name != active(controllers) or seen[host.name].port is None:
         return None
@@ -141,69 +153,71 @@ def restart_of_active(controllers: Controllers) -> Callable[[], Commands] | None
 
 
 def has_leader(controllers: Controllers) -> bool:
-    """Whether a majority of them accept one another."""
+    """Return whether the KRaft quorum has an active controller."""
     return known(CONTROLLER.look(controllers).values()) is not None
 
 
 def start_down(
     controllers: Controllers, brokers_have_data: Callable[[], bool], closed: OfHost
 ) -> None:
-    """Called by every host: starts what is down, those that have data first.
+    """Start the stopped controllers, those with data first. Call on every host.
 
-    :param brokers_have_data: asked only when one has none, and no majority serves.
+    :param brokers_have_data: called only if a controller has no data and the quorum has no leader.
     """
-    seen = CONTROLLER.look(controllers, closed)
+    observed = CONTROLLER.look(controllers, closed)
     with_others = any(node.quorum.with_others for node in controllers.values())
-    serves = known(seen.values()) is not None or with_others
-    # One that runs and cannot be asked yet, as its stores change, may well serve.
+    quorum_serves = known(observed.values()) is not None or with_others
+    # A running controller that cannot be queried until its keystores are written may well be
+    # serving.
     complete = (
-        serves
-        or any(item.running and not item.askable for item in seen.values())
-        or all(item.has_data for item in seen.values())
+        quorum_serves
+        or any(item.running and not item.askable for item in observed.values())
+        or all(item.has_data for item in observed.values())
     )
-    later = plan.later(
-        seen,
-        serves,
-        # Of a cluster that leaves ZooKeeper, that knows whether controllers may begin anew.
+    start_last = plan.later(
+        observed,
+        quorum_serves,
+        # During a migration, ZooKeeper's state decides whether the controllers may start empty.
         not complete
         and not any(node.ensemble for node in controllers.values())
         and brokers_have_data(),
         size=len(next(iter(controllers.values())).declared),
     )
-    if isinstance(later, Refusal):
-        raise OperationError(str(later))
-    CONTROLLER.start_down(controllers, later, closed)
+    if isinstance(start_last, Refusal):
+        raise OperationError(str(start_last))
+    CONTROLLER.start_down(controllers, start_last, closed)
 
 
 def _changes_refused(seen: Mapping[str, SeenController], controllers: Controllers) -> list[str]:
-    """What is declared for controllers of this run and cannot come to be."""
-    found = []
+    """Return one message per declared change that the controllers' present state does not allow."""
+    problems = []
     node = next(iter(controllers.values()))
-    told = None if node.quorum.with_others else known(seen.values())
-    if told and (remedy := plan.removed(told, node.declared, node.quorum.votes)):
-        found.append(f"{plan.Reason.STRANGER.value}: {remedy}")
-    moved: dict[tuple[int, int], list[str]] = {}
+    quorum = None if node.quorum.with_others else known(seen.values())
+    if quorum and (remedy := plan.removed(quorum, node.declared, node.quorum.votes)):
+        problems.append(f"{plan.Reason.STRANGER.value}: {remedy}")
+    port_changes: dict[tuple[int, int], list[str]] = {}
     for name in filter(in_run, sorted(seen)):
-        item, settings = seen[name], controllers[name].settings
-        if item.node_id not in (None, settings.id):
-            found.append(
+        observed, settings = seen[name], controllers[name].settings
+        if observed.node_id not in (None, settings.id):
+            problems.append(
                 f"{name}: controller_id is {settings.id}, but its data folder belongs to "
-                f"controller {item.node_id}, and Kafka would not start: set it back to "
-                f"{item.node_id}"
+                f"controller {observed.node_id}, and Kafka would not start: set it back to "
+                f"{observed.node_id}"
             )
-        if item.listener not in (None, settings.listener):  # by which controllers find each other
-            found.append(
+        # controllers find each other by this name
+        if observed.listener not in (None, settings.listener):
+            problems.append(
                 f"{name}: controller_listener is {settings.listener}, but the cluster uses "
-                f"{item.listener}, and the name cannot change: set it back"
+                f"{observed.listener}, and the name cannot change: set it back"
             )
-        if item.port not in (None, settings.port):
-            moved.setdefault((settings.port, item.port), []).append(name)
-    if any(item.running for item in seen.values()):
-        found += [
+        if observed.port not in (None, settings.port):
+            port_changes.setdefault((settings.port, observed.port), []).append(name)
+    if any(observed.running for observed in seen.values()):
+        problems += [
             f"{', '.join(names)}: controller_port cannot change from {present} to {declared} while "
             "controllers are running, as they could not reach each other: set it back to "
             f"{present}, or first stop the brokers (sudo systemctl stop kafka), then all "
             "controllers (sudo systemctl stop kafka-controller), and run again"
-            for (declared, present), names in moved.items()
+            for (declared, present), names in port_changes.items()
         ]
-    return found
+    return problems

@@ -1,4 +1,4 @@
-"""What a controller's host is asked."""
+"""Builds the probes for the state of a KRaft controller and of the quorum."""
 
 from __future__ import annotations
 
@@ -11,7 +11,7 @@ from strongbox.roles.controller.host.controller import active_quorum, controller
 
 
 def controller_question(node: ControllerHost) -> Question[SeenController]:
-    """The unit's state, what lies on disk, and what the controllers say."""
+    """Return the probe for a controller's unit state, files on disk and quorum status."""
     return question(
         controller,
         node.layout.service,
@@ -24,8 +24,8 @@ def controller_question(node: ControllerHost) -> Question[SeenController]:
 
 
 def quorum_question(controllers: Quorum) -> Question[SeenQuorum | None]:
-    """What the active controller knows, None when none could be asked.
+    """Return the probe for the active controller's view of the quorum; None if none answers.
 
-    :param controllers: as the host reaches them.
+    :param controllers: the addresses and credentials with which the probed host reaches them.
     """
     return question(active_quorum, controllers.question, blank=None)

@@ -1,4 +1,4 @@
-"""What lies on a controller: folders, configuration and unit, rendered from its settings. Pure."""
+"""Renders a KRaft controller's directories, configuration and systemd unit. Pure."""
 
 from __future__ import annotations
 
@@ -28,17 +28,20 @@ _TEMPLATES = templates(Path(__file__).parent / "templates")
 
 
 class Layout(Folders):
+    """The directories of the controller service."""
+
     service = USER
 
 
 @dataclass(frozen=True, kw_only=True)
 class ControllerHost(JavaHost):
-    """
+    """Everything that is needed to configure one KRaft controller.
+
     :param quorum: all controllers, this one included.
-    :param declared: their numbers, also of those that a run leaves out.
-    :param super_users: principals of all others who may do everything.
-    :param of_cluster: by what they decide for all, by Kafka's names.
-    :param ensemble: ZooKeeper, while the cluster leaves it.
+    :param declared: the IDs of all controllers, including those outside this run.
+    :param super_users: the principals of all other super users.
+    :param of_cluster: the broker properties that controllers apply to the whole cluster.
+    :param ensemble: the ZooKeeper ensemble, during a migration to KRaft.
     """
 
     folders = Layout
@@ -51,7 +54,7 @@ class ControllerHost(JavaHost):
 
     @property
     def properties(self) -> str:
-        """Path of its configuration."""
+        """The path of controller.properties."""
         return f"{self.layout.config}/{CONFIG}"
 
     @property
@@ -60,18 +63,22 @@ class ControllerHost(JavaHost):
 
 
 def wanted(host: ControllerHost) -> list[ManagedDirectory | ManagedFile]:
-    """Folders and files in the order in which they must be written."""
+    """Return a controller's directories and files, in the order in which they must be written."""
     return [*host.layout.directories(host.layout.records), *_service(host)[0]]
 
 
 def started_with(host: ControllerHost) -> dict[str, str]:
-    """See `Rendered.service`."""
+    """Return the digests that an up-to-date controller recorded at its start.
+
+    See `Rendered.service`.
+    """
     return _service(host)[1]
 
 
 def _service(host: ControllerHost) -> tuple[list[ManagedFile], dict[str, str]]:
+    """Return the files whose change needs a restart, and the digests to be recorded at a start."""
     cluster = host.common.cluster
-    words = {
+    template_vars = {
         "title": "controller",
         "store_type": store_type(host.quorum.store),
         "writable": [host.layout.root],
@@ -85,5 +92,5 @@ def _service(host: ControllerHost) -> tuple[list[ManagedFile], dict[str, str]]:
         "providers": PROVIDER,
         "everybody_may": bool(host.quorum.plain),
     }
-    rendered = Rendered(host, _TEMPLATES, words)
+    rendered = Rendered(host, _TEMPLATES, template_vars)
     return rendered.service(*rendered.of_config("log4j.properties", CONFIG))

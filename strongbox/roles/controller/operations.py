@@ -1,4 +1,4 @@
-"""What is the controllers' own in how they start, restart and take over certificates."""
+"""The controller-specific steps of starts and restarts, and operations on the KRaft quorum."""
 
 from __future__ import annotations
 
@@ -24,41 +24,43 @@ Controllers = Mapping[str, ControllerHost]
 
 
 def ready_command(node: ControllerHost) -> str:
-    """Shell command, for root, that succeeds once the controller has a vote and all metadata."""
+    """Return a root shell command that succeeds once the controller is a caught-up voter."""
     return f"{listens_command(node.settings.port)} && {node.quorum.ask_command('in')} 2>/dev/null"
 
 
 def known(seen: Iterable[SeenController]) -> SeenQuorum | None:
-    """What the active controller knows, None when there is none that can be asked."""
+    """Return the first quorum status among the observed controllers; None if none has one."""
     return next((item.quorum for item in seen if item.quorum), None)
 
 
 def active(controllers: Controllers) -> str | None:
-    """The host of the active controller, None when that is not known."""
-    found = known(CONTROLLER.observe(name, controllers) for name in controllers)
+    """Return the host of the active controller; None if it is unknown."""
+    quorum = known(CONTROLLER.observe(name, controllers) for name in controllers)
     names = {node.settings.id: name for name, node in controllers.items()}
-    return names.get(found.leader) if found else None
+    return names.get(quorum.leader) if quorum else None
 
 
 def told(name: str, quorum: Quorum) -> SeenQuorum | None:
-    """What the active controller says now to that host, None when there is none to be asked."""
+    """Query the quorum's current status from the named host; None if no active controller
+    answers.
+    """
     return quorum_question(quorum).of(inventory.get_host(name))
 
 
 def deviations(name: str, unit: str, quorum: Quorum) -> list[str]:
-    """What a verification finds of a broker or controller that has lost the controllers.
+    """Return a finding if a broker or controller lags behind the metadata log; else an empty list.
 
-    :param name: of its host.
-    :raises OperationError: when none of the controllers could be asked.
+    :param name: the node's host.
+    :raises OperationError: if no active controller was found.
     """
 
     unknown = "no active controller was found"
 
-    def problem() -> str:
-        known = told(name, quorum)
-        if known is None:
+    def find_problem() -> str:
+        status = told(name, quorum)
+        if status is None:
             return unknown
-        follows = known.follows(quorum.node, bool(quorum.own))
+        follows = status.follows(quorum.node, bool(quorum.own))
         return (
             ""
             if follows
@@ -66,35 +68,46 @@ def deviations(name: str, unit: str, quorum: Quorum) -> list[str]:
         )
 
     # A busy node may lag for a moment, as may all after an election.
-    why = patiently(problem, condition=f"{unit} to catch up with the metadata log")
-    if why == unknown:
-        raise OperationError(why)
-    return [why] if why else []
+    finding = patiently(find_problem, condition=f"{unit} to catch up with the metadata log")
+    if finding == unknown:
+        raise OperationError(finding)
+    return [finding] if finding else []
 
 
 def _refused(name: str, controllers: Controllers, restarts: bool = True) -> Refusal | None:
+    """Return why the quorum cannot do without this controller now; None if it can.
+
+    :param restarts: True for a restart, which also needs all brokers to have caught up; False
+        before the start of an empty controller.
+    """
     node = controllers[name]
     if restarts and len(node.declared) == 1:
         return None
-    # One that was away may have no certificate that the others accept, so another host asks.
-    asking = (name, *sorted(controllers.keys() - {name}))
-    now = next(filter(None, (told(item, controllers[item].quorum) for item in asking)), None)
-    others = now.voters if now and node.quorum.with_others else ()
+    # A host that was offline may have no certificate that the controllers accept, so the other
+    # hosts are tried too.
+    query_hosts = (name, *sorted(controllers.keys() - {name}))
+    status = next(
+        filter(None, (told(item, controllers[item].quorum) for item in query_hosts)), None
+    )
+    others = status.voters if status and node.quorum.with_others else ()
     declared = {*node.declared, *(item.id for item in others)}
-    refusal = plan.gate(now, name, node.settings.id, declared, node.quorum.votes)
+    refusal = plan.gate(status, name, node.settings.id, declared, node.quorum.votes)
     ids = [item.settings.id for item in controllers.values()]
-    return refusal or (plan.behind(now, name, ids) if now and restarts else None)
+    return refusal or (plan.behind(status, name, ids) if status and restarts else None)
 
 
 def _prepare(controllers: Controllers, after_others: bool) -> Commands:
-    """Only the first controller of a new cluster has a vote from the start: another one like it
-    would be another cluster."""
-    # Beside others its vote is taken and given back to it, which these must be able to do.
+    """Format the storage of a controller that has no data.
+
+    Only the first controller of a new cluster is formatted as a voter: a second one would form
+    another cluster.
+    """
+    # The other controllers must be able to remove this one from the voters and add it again.
     if after_others and (refusal := patiently(lambda: _refused(host.name, controllers, False))):
         raise OperationError(str(refusal))
-    seen = {name: CONTROLLER.observe(name, controllers, now=True) for name in controllers}
+    observed = {name: CONTROLLER.observe(name, controllers, now=True) for name in controllers}
     node = controllers[host.name]
-    is_new = not node.quorum.with_others and not any(item.has_data for item in seen.values())
+    is_new = not node.quorum.with_others and not any(item.has_data for item in observed.values())
     if is_new and (len(controllers) < len(node.declared) or host.name != min(controllers)):
         raise OperationError(
             f"{host.name}: not started, as the first controller, which bootstraps the cluster, has "
@@ -104,13 +117,13 @@ def _prepare(controllers: Controllers, after_others: bool) -> Commands:
 
 
 def is_there(seen: SeenController) -> bool:
-    """Whether a controller runs, will run, or has data that it could go on with."""
+    """Return whether a controller is running, is enabled or has data."""
     return seen.running or seen.enabled or seen.has_data
 
 
 @operation()
 def not_configured(node: ControllerHost) -> Commands:
-    """Takes its configuration away; what runs goes on."""
+    """Delete the controller's configuration file, without stopping its process."""
     if CONTROLLER.settled(node, lambda seen: seen.port is not None).port is None:
         host.noop("it has no configuration")
         return
@@ -120,20 +133,20 @@ def not_configured(node: ControllerHost) -> Commands:
 
 @operation()
 def stopped_and_empty(node: ControllerHost) -> Commands:
-    """Stops it for good and empties its data folder."""
-    seen = CONTROLLER.settled(node, is_there)
-    if not is_there(seen):
+    """Stop and disable the controller, and empty its data directory."""
+    observed = CONTROLLER.settled(node, is_there)
+    if not is_there(observed):
         host.noop("the controller is stopped and has no data")
         return
     changing("stop the controller and empty its data folder")
-    if seen.running or seen.enabled:  # a machine that was installed anew has data, and no unit
+    if observed.running or observed.enabled:  # a reinstalled host has data, but no unit
         yield StringCommand(f"systemctl disable --quiet --now {node.layout.service}")
     yield StringCommand(f"find {node.layout.data} -mindepth 1 -delete")
 
 
 @operation()
 def voters_may_change(quorum: Quorum) -> Commands:
-    """Lets other controllers vote, where the cluster was made for those that it has."""
+    """Upgrade kraft.version of a static quorum, so that voters can be added."""
     if any(item.directory.strip("0") for item in votes(host.name, quorum).voters):
         host.noop("the quorum is already dynamic")
         return
@@ -145,39 +158,39 @@ def voters_may_change(quorum: Quorum) -> Commands:
 def votes_taken(
     quorum: Quorum, ours: Collection[int], old: Collection[int], of_ours: bool
 ) -> Commands:
-    """
-    Takes the votes of old controllers, or of ours.
+    """Remove the adopted cluster's old controllers from the KRaft voters, or else the new ones.
 
-    + old: numbers of these, as far as they are known
-    + of_ours: which of both
+    + ours: the IDs of the new controllers
+    + old: the IDs of the old controllers, as far as they are known
+    + of_ours: remove the new controllers instead of the old ones
     """
-    known = votes(host.name, quorum)
-    voters = {item.id for item in known.voters}
-    gone = sorted(voters & {*ours} if of_ours else voters - {*ours})
-    if behind := [] if of_ours else [id_ for id_ in sorted(ours) if not known.follows(id_, True)]:
+    status = votes(host.name, quorum)
+    voters = {item.id for item in status.voters}
+    to_remove = sorted(voters & {*ours} if of_ours else voters - {*ours})
+    if behind := [] if of_ours else [id_ for id_ in sorted(ours) if not status.follows(id_, True)]:
         raise OperationError(
             f"controllers {', '.join(map(str, behind))} are not voters yet, or lag behind the "
             "metadata log: run deploys/site.py first. Nothing was changed"
         )
-    if old and (strange := {*gone} - {*ours, *old}):
+    if old and (undeclared := {*to_remove} - {*ours, *old}):
         raise OperationError(
-            f"controllers {', '.join(map(str, sorted(strange)))} are voters, but are neither in "
+            f"controllers {', '.join(map(str, sorted(undeclared)))} are voters, but are neither in "
             "kafka_joins nor in the inventory: add old controllers to `controllers` in kafka_joins "
             "(ID@HOST:PORT), and new ones to the inventory's group controllers. Nothing was changed"
         )
-    if not gone:
+    if not to_remove:
         host.noop("there are no voters to remove")
         return
-    changing(f"remove {', '.join(map(str, gone))} from the voters")
+    changing(f"remove {', '.join(map(str, to_remove))} from the voters")
     if not of_ours:
-        yield StringCommand(quorum.ask_command(f"upgraded {json.dumps(gone)}"))
-    yield StringCommand(quorum.ask_command(json.dumps(gone)))
+        yield StringCommand(quorum.ask_command(f"upgraded {json.dumps(to_remove)}"))
+    yield StringCommand(quorum.ask_command(json.dumps(to_remove)))
 
 
 def votes(name: str, quorum: Quorum) -> SeenQuorum:
-    """:raises OperationError: when no controller tells who has one."""
-    if found := told(name, quorum):
-        return found
+    """Query the quorum's status from the named host; raise OperationError if none is reported."""
+    if status := told(name, quorum):
+        return status
     raise OperationError(
         f"{name}: no controller ({', '.join(quorum.servers)}) reports the quorum's voters: check "
         "that the controllers are running and that this host can reach them, then run again"
@@ -186,39 +199,40 @@ def votes(name: str, quorum: Quorum) -> SeenQuorum:
 
 @operation()
 def set_min_isr(controllers: Controllers) -> Commands:
-    """
-    Gives all brokers the declared `min.insync.replicas`: controllers keep the one that the cluster
-    was made with, whatever stands in any file.
+    """Set the declared `min.insync.replicas` as the default for all brokers.
+
+    The controllers keep the value with which the cluster was created, whatever the configuration
+    files say.
     """
     node = controllers[host.name]
-    wanted = int(node.of_cluster[MIN_ISR])
+    desired = int(node.of_cluster[MIN_ISR])
 
     def differs(seen: SeenController) -> bool:
-        return bool(seen.quorum and seen.quorum.min_isr not in (None, wanted))
+        return bool(seen.quorum and seen.quorum.min_isr not in (None, desired))
 
     seen = CONTROLLER.settled(node, differs)
     if not differs(seen):
         host.noop(f"{MIN_ISR} is as declared")
         return
-    changing(f"set {MIN_ISR} of all brokers to {wanted}")
-    yield StringCommand(node.quorum.ask_command(str(wanted)))
+    changing(f"set {MIN_ISR} of all brokers to {desired}")
+    yield StringCommand(node.quorum.ask_command(str(desired)))
 
 
 @operation()
 def completed(controllers: Controllers) -> Commands:
-    """
-    Has controllers forgotten that have left, and says how an upgrade of Kafka ends. That has no way
-    back, so the operator decides when.
+    """Unregister controllers that have left, and warn if metadata.version is not finalised.
+
+    Finalising an upgrade cannot be undone, so it is left to the operator.
     """
     node = controllers[host.name]
 
-    def gone(seen: SeenController) -> list[int]:
+    def find_departed(seen: SeenController) -> list[int]:
         return plan.left(seen.quorum, node.declared, node.settings.old)
 
-    seen = CONTROLLER.settled(node, lambda seen: bool(gone(seen)))
-    if left := gone(seen):
-        changing(f"unregister controller {', '.join(map(str, left))}")
-        yield StringCommand(node.quorum.ask_command(f"forget {json.dumps(left)}"))
+    seen = CONTROLLER.settled(node, lambda seen: bool(find_departed(seen)))
+    if departed := find_departed(seen):
+        changing(f"unregister controller {', '.join(map(str, departed))}")
+        yield StringCommand(node.quorum.ask_command(f"forget {json.dumps(departed)}"))
     if state.is_executing and seen.quorum and (command := plan.upgrade(seen.quorum)):
         host.log(
             "metadata.version is not finalised, so the cluster still works as with an older Kafka. "
@@ -227,7 +241,7 @@ def completed(controllers: Controllers) -> Commands:
             "`strongbox help adopt`",
             logger.warning,
         )
-    if not left:
+    if not departed:
         host.noop("there is no controller to unregister")
 
 

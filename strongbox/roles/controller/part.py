@@ -1,4 +1,4 @@
-"""What a cluster with controllers adds to their hosts, and to those of brokers."""
+"""The check that every KRaft broker and controller has caught up with the metadata log."""
 
 from __future__ import annotations
 
@@ -17,6 +17,8 @@ METADATA = Check(
 
 
 class Metadata(Part):
+    """Adds the metadata lag check to each broker and controller that uses KRaft."""
+
     checks = (METADATA,)
 
     @property
@@ -24,9 +26,11 @@ class Metadata(Part):
         kafka = self.here.controller or self.here.broker
         if kafka is None or kafka.quorum is None:
             return ()
-        ask = partial(deviations, self.here.name, self.here.service.unit, kafka.quorum)
+        run_check = partial(deviations, self.here.name, self.here.service.unit, kafka.quorum)
         return (
             RoleClaim(
-                METADATA, ask, f"node {kafka.quorum.node}, as reported by the active controller"
+                METADATA,
+                run_check,
+                f"node {kafka.quorum.node}, as reported by the active controller",
             ),
         )

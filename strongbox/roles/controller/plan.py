@@ -1,4 +1,4 @@
-"""When a controller may not start or restart, and who starts when the others serve. Pure."""
+"""Decides whether a KRaft controller may start or restart, and which ones start last. Pure."""
 
 from __future__ import annotations
 
@@ -32,23 +32,23 @@ def later(
     brokers_have_data: bool = False,
     size: int | None = None,
 ) -> list[str] | Refusal:
-    """Controllers that start when the others serve: those without data, but for one in a new
-    cluster.
+    """Return the controllers that start only once the others serve, or a refusal to start.
 
-    Kafka gives no vote to one with an empty folder until a majority has let it in, so none is ever
-    outvoted by empty ones; but what a majority has lost is lost, and a start would wait for ever.
+    These are the controllers without data, except for the one that bootstraps a new cluster. Kafka
+    makes an empty controller a voter only when a majority admits it, so empty ones never outvote
+    the others. But if a majority has lost its data, a start would wait forever, so it is refused.
 
-    :param has_leader: a majority serves.
-    :param brokers_have_data: whether any broker has partitions, which a new cluster knows nothing
-        of.
-    :param size: how many controllers there are, when some are not in *states* as they are left out.
+    :param has_leader: the quorum has an active controller.
+    :param brokers_have_data: whether any broker has partitions, which a new cluster would not know.
+    :param size: the total number of controllers, if some are outside this run and so not in
+        *states*.
     """
-    full = sorted(name for name, item in states.items() if item.has_data or item.running)
-    empty = sorted(states.keys() - full)
+    with_data = sorted(name for name, item in states.items() if item.has_data or item.running)
+    empty = sorted(states.keys() - with_data)
     if has_leader or not empty:
         return empty
     refused = ", ".join(empty)
-    if not full and brokers_have_data:
+    if not with_data and brokers_have_data:
         return Refusal(
             refused,
             Reason.ALL_EMPTY,
@@ -59,21 +59,21 @@ def later(
             "too",
             "started",
         )
-    if not full and size is not None and size > len(states):
+    if not with_data and size is not None and size > len(states):
         return Refusal(refused, Reason.LEFT_OUT, "run again with all controllers", "started")
-    # One that was started before has lost its data. The root disk of a machine that was rebuilt
-    # knows nothing of that; brokers start only after all controllers have a vote.
+    # An enabled unit shows that the controller once had data. A rebuilt host has no unit, but data
+    # on brokers shows it too: brokers start only after all controllers are voters.
     lost = [name for name in empty if states[name].enabled or brokers_have_data]
-    if full and lost and len(full) < majority(len(full) + len(lost)):
+    if with_data and lost and len(with_data) < majority(len(with_data) + len(lost)):
         return Refusal(
             ", ".join(lost),
             Reason.DATA_MISSING,
-            f"only {', '.join(full)} still has data, which is not a quorum; restore the data "
+            f"only {', '.join(with_data)} still has data, which is not a quorum; restore the data "
             "folders from a backup or mount their volumes. If these controllers are new and never "
-            f"had data, first start {', '.join(full)}: sudo systemctl start kafka-controller",
+            f"had data, first start {', '.join(with_data)}: sudo systemctl start kafka-controller",
             "started",
         )
-    return empty if full else empty[1:]
+    return empty if with_data else empty[1:]
 
 
 def gate(
@@ -83,10 +83,11 @@ def gate(
     declared: Collection[int],
     forgets: bool = True,
 ) -> Refusal | None:
-    """Whether the others can do without the vote of *target* now: None, or the reason why not.
+    """Return why the quorum cannot do without the vote of host *target* now; None if it can.
 
-    :param node: its number.
-    :param declared: those of all controllers.
+    :param known: the quorum's status; None if there is no active controller.
+    :param node: the controller ID of *target*.
+    :param declared: the IDs of all declared controllers.
     :param forgets: see `removed`.
     """
     if known is None:
@@ -99,7 +100,7 @@ def gate(
     voters = known.voters
     if remedy := removed(known, declared, forgets):
         return Refusal(target, Reason.STRANGER, remedy)
-    # One that has come with a new disk is there twice until its old vote is taken.
+    # A controller with a new disk is listed twice until its old entry is removed from the voters.
     if node not in {item.id for item in voters} or len(voters) == 1:
         return None
     left = [item for item in voters if item.id != node and known.in_step(item)]
@@ -114,36 +115,36 @@ def gate(
 
 
 def removed(known: SeenQuorum, declared: Collection[int], forgets: bool = True) -> str:
-    """What to do about controllers that have a vote and are not declared, one after the other;
-    empty when there are none.
+    """Return instructions for restoring or removing undeclared voters, one at a time; empty if
+    none.
 
-    :param forgets: Kafka 4 can forget a controller. One that 3.9 has known counts for ever as one
-        without the features of Kafka 4, which the cluster then never gets.
+    :param forgets: the release can unregister a controller, as Kafka 4 can. With 3.9, a removed
+        controller counts forever as one without Kafka 4's features, which blocks the upgrade.
     """
-    strangers = [item for item in known.voters if item.id not in declared]
-    if not strangers:
+    undeclared = [item for item in known.voters if item.id not in declared]
+    if not undeclared:
         return ""
-    names = ", ".join(str(item.id) for item in strangers)
+    names = ", ".join(str(item.id) for item in undeclared)
     if not forgets:
         return (
             f"put {names} back into the inventory, on new hosts if the old ones are lost: Kafka "
             "3.9 cannot unregister a controller, and a removed one would block the upgrade to "
             "Kafka 4. Remove them after that upgrade is finalised (strongbox help migration)"
         )
-    # Each has to be down when its vote is taken, or it would come again.
+    # A controller must be down when it is removed from the voters, or it would rejoin.
     if len({item.id for item in known.voters} & {*declared}) < majority(len(known.voters)):
         return (
             f"put {names} back into the inventory, as the remaining voters are not a majority: "
             "only a minority can be removed at a time, so three controllers is the fewest that a "
             "quorum can shrink to"
         )
-    # As Kafka writes it.
-    directory = urlsafe_b64encode(bytes.fromhex(strangers[0].directory)).decode().rstrip("=")
+    # The directory ID in Kafka's notation.
+    directory = urlsafe_b64encode(bytes.fromhex(undeclared[0].directory)).decode().rstrip("=")
     return (
-        f"put {names} back into the inventory or, to remove it, stop controller {strangers[0].id} "
+        f"put {names} back into the inventory or, to remove it, stop controller {undeclared[0].id} "
         "permanently (sudo systemctl disable --now kafka-controller) and run this on a broker, "
         "repeating it if there is no new leader yet (NotLeaderOrFollowerException): sudo kafka-cli "
-        f"metadata-quorum remove-controller --controller-id {strangers[0].id} "
+        f"metadata-quorum remove-controller --controller-id {undeclared[0].id} "
         f"--controller-directory-id {directory}"
     )
 
@@ -151,10 +152,10 @@ def removed(known: SeenQuorum, declared: Collection[int], forgets: bool = True) 
 def left(
     known: SeenQuorum | None, declared: Collection[int], old: Collection[int] = ()
 ) -> list[int]:
-    """Controllers that have left, and can be forgotten.
+    """Return the IDs of controllers that have left the cluster and can be unregistered.
 
-    :param old: those that ours took over from. Kafka tells only of such as have a listener of the
-        same name as ours.
+    :param old: the controllers of an adopted cluster. Kafka lists only those whose listener has the
+        same name as that of the new controllers.
     """
     if known is None or known.level < FORGETS:
         return []
@@ -162,23 +163,25 @@ def left(
 
 
 def upgrade(known: SeenQuorum) -> str:
-    """The command that gives the cluster what its release can; empty when it has that."""
+    """Return the command that finalises metadata.version; empty if it is already the newest."""
     if not 0 < known.level < known.newest:
         return ""
     return f"sudo kafka-cli features upgrade --release-version {RELEASES[-1]}"
 
 
 def behind(known: SeenQuorum, target: str, controllers: Collection[int]) -> Refusal | None:
-    """Whether a broker that runs may have lost the controllers: each restart could cut off more.
+    """Refuse a controller's restart if a broker lags behind the metadata log; else return None.
 
-    :param controllers: numbers of those that may be without a vote yet.
+    Such a broker may have lost contact with the controllers, and each restart could cut off more.
+
+    :param controllers: the IDs of controllers, which may still be observers and are not counted.
     """
-    in_step = {item.id for item in known.observers if known.in_step(item)}
-    found = sorted({item.id for item in known.observers} - in_step - set(controllers))
-    if not found:
+    caught_up = {item.id for item in known.observers if known.in_step(item)}
+    stale = sorted({item.id for item in known.observers} - caught_up - set(controllers))
+    if not stale:
         return None
     return Refusal(
         target,
         Reason.BROKERS_BEHIND,
-        f"restart broker {', '.join(map(str, found))}, one at a time: sudo systemctl restart kafka",
+        f"restart broker {', '.join(map(str, stale))}, one at a time: sudo systemctl restart kafka",
     )

@@ -1,4 +1,4 @@
-"""Settings of a controller, and what cannot work across the cluster's controllers."""
+"""The settings of a KRaft controller, and their validation across the quorum."""
 
 from __future__ import annotations
 
@@ -17,25 +17,25 @@ from strongbox.roles.common.settings import Port, disagreements, duplicates
 
 _LEAST_HEAP_MIB = 128
 _ARCHIVE = ("archive", "archive_sha512")
-# Brokers' settings by which controllers decide for the cluster, as Kafka 4.4's ControllerServer,
-# ControllerApis and ControllerConfigurationValidator read them. Threads, buffers and connections
-# are each process's own.
+# The broker properties that controllers apply to the whole cluster, as read by Kafka 4.4's
+# ControllerServer, ControllerApis and ControllerConfigurationValidator. Threads, buffers and
+# connections are configured per process.
 _DECIDES_BY = re.compile(
     r"(alter\.config|create\.topic)\.policy\.class\.name|delete\.topic\.enable|num\.partitions"
     r"|auto\.leader\.rebalance\.enable|leader\.imbalance\..*|unclean\.leader\.election\..*"
     r"|broker\.(heartbeat\.interval|session\.timeout)\.ms|metadata\..*|unstable\..*"
     r"|client\.quota\.callback\.class|controller\.(performance|quota)\..*"
-    # What a topic or group may be set to depends on what it would have otherwise.
+    # Topic and group configurations are validated against these defaults.
     r"|group\.(consumer|share|streams)\..*|message\.max\.bytes|compression\..*"
     r"|log\.(cleaner\.(delete|m)|cleanup|flush\.interval|index|local|message|preallocate|remote|roll"
     r"|segment|retention\.(bytes|hours|minutes|ms)).*"
-    # How long they wait for it while the cluster leaves it.
+    # ZooKeeper's timeouts, during a migration.
     r"|zookeeper\..*"
 )
 
 
 def decided_by(config: Mapping[str, str]) -> dict[str, str]:
-    """Those of the brokers' settings that controllers need too."""
+    """Return the broker properties that the controllers need too."""
     return {key: value for key, value in sorted(config.items()) if _DECIDES_BY.fullmatch(key)}
 
 
@@ -77,35 +77,35 @@ class ControllerSettings(ServiceSettings):
 
     @property
     def old(self) -> Collection[int]:
-        """Numbers of controllers of somebody else, from which these have taken over."""
+        """The IDs of an adopted cluster's controllers, which the declared ones have replaced."""
         return self._old
 
     def after(self, old: Collection[int]) -> Self:
-        found = self.model_copy()
-        found._old = old
-        return found
+        copy = self.model_copy()
+        copy._old = old
+        return copy
 
     @classmethod
     @override
     def key(cls, field: str) -> str:
-        """Controllers have the software that brokers have, which is named once."""
+        """Return a field's name in host data. Controllers share the brokers' archive settings."""
         return f"kafka_{field}" if field in _ARCHIVE else super().key(field)
 
 
 def problems(hosts: Mapping[str, ControllerSettings]) -> list[str]:
-    """What cannot work across the cluster's controllers, one line each.
+    """Return one message per conflict between the controllers' settings.
 
-    One alone is accepted: it suits a trial, as the loss of its host loses everything.
+    A single controller is accepted, but suits only a test: losing its host loses all metadata.
     """
-    found = duplicates(hosts, "id")
+    messages = duplicates(hosts, "id")
     if len(hosts) % 2 == 0:
-        found.append(
+        messages.append(
             f"there is an even number of controllers ({len(hosts)}): they tolerate no more "
             f"failures than {len(hosts) - 1} would, so use an odd number"
             + (". An existing quorum cannot shrink below three" if len(hosts) == 2 else "")
         )
-    found += [
+    messages += [
         f"controller_{field} differs between {who}: set it once for the group controllers"
         for field, who in disagreements(hosts, ["port", "listener", "key_exchange"]).items()
     ]
-    return found
+    return messages

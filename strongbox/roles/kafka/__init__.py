@@ -1,0 +1,1 @@
+"""The Kafka broker role: settings, configuration files, starts and rolling restarts."""

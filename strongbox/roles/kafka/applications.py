@@ -1,5 +1,7 @@
-"""Applications with certificates of an authority outside, or tokens of a provider: how they are
-declared, and the list by which brokers know them. Pure."""
+"""Maps external certificate subjects and OIDC token claims to principals. Pure.
+
+Holds the settings of these applications, and renders the mapping file that brokers read.
+"""
 
 from __future__ import annotations
 
@@ -16,7 +18,7 @@ from pydantic import AfterValidator, BeforeValidator, Field
 
 from strongbox.roles.common.settings import Settings
 
-# By OpenSSL's names, beside those that RFC 2253 has. ListedNames.java knows the same.
+# OpenSSL's names for the attributes that RFC 2253 lacks. ListedNames.java has the same list.
 ATTRIBUTES = {
     x509.ObjectIdentifier(number): name
     for number, name in (
@@ -46,7 +48,7 @@ ATTRIBUTES = {
 _READ = {name: number for number, name in ATTRIBUTES.items()} | {"street": NameOID.STREET_ADDRESS}
 _ESCAPED = re.compile(r'[,=+<>#;"\\]|^ +| +$')
 _KNOWN = {"CN", "OU", "O", "L", "ST", "C", "STREET", "DC", "UID", *_READ}
-# An attribute's name; or what is escaped, which separates nothing, and may be a backslash itself.
+# Matches an attribute name, or an escaped character: that is no separator, and may be a backslash.
 _NAMED = re.compile(r"(?:^|[,+])([A-Za-z][A-Za-z0-9-]*|[0-9.]+)=|\\.")
 
 
@@ -55,38 +57,38 @@ def _subjects(values: tuple[str, ...]) -> tuple[str, ...]:
 
 
 def _subject(text: str) -> str:
-    """As Java writes it, which escapes more than others do."""
-    shown, text = text[:80], text.removeprefix("subject=")
-    if strange := [name for name in _NAMED.findall(text) if name and name not in _KNOWN]:
+    """Validate a subject DN and return it as Java formats it, with Java's additional escapes."""
+    excerpt, text = text[:80], text.removeprefix("subject=")
+    if unsupported := [name for name in _NAMED.findall(text) if name and name not in _KNOWN]:
         raise ValueError(
-            f"{shown!r} has the attribute {strange[0]}, which is not supported: write the "
+            f"{excerpt!r} has the attribute {unsupported[0]}, which is not supported: write the "
             "subject as `openssl x509 -noout -subject -nameopt RFC2253 -in FILE` prints it. If "
             "that shows the same attribute, request a certificate without it"
         )
     try:
         name = x509.Name.from_rfc4514_string(text, _READ)
     except ValueError as error:
-        if reason := str(error):  # it could be read
+        if reason := str(error):  # the DN was parsed, but a value is invalid
             raise ValueError(
-                f"{shown!r} is not a valid subject ({reason}): write it as `openssl x509 -noout "
+                f"{excerpt!r} is not a valid subject ({reason}): write it as `openssl x509 -noout "
                 "-subject -nameopt RFC2253 -in FILE` prints it. If that is the same, request a "
                 "certificate with a valid subject"
             ) from None
         name = x509.Name([])
     if not name.rdns:
         raise ValueError(
-            f"{shown!r} is not a certificate's subject: write it as `openssl x509 -noout "
+            f"{excerpt!r} is not a certificate's subject: write it as `openssl x509 -noout "
             "-subject -nameopt RFC2253 -in FILE` prints it"
         )
     if not all(str(part.value).isprintable() for part in name):
         raise ValueError(
-            f"{shown!r} has non-printable characters: request a certificate without them"
+            f"{excerpt!r} has non-printable characters: request a certificate without them"
         )
     return ",".join(_part(part) for part in reversed(name.rdns))
 
 
 def _part(part: x509.RelativeDistinguishedName) -> str:
-    # They come in the order of their encoding.
+    # The attributes of a multi-valued RDN are ordered by their DER encoding.
     items = sorted(part, key=lambda item: x509.Name([item]).public_bytes())
     return "+".join(
         f"{ATTRIBUTES.get(item.oid, item.rfc4514_attribute_name)}={_escaped(str(item.value))}"
@@ -135,7 +137,7 @@ class Application(Settings):
 
     @property
     def shown(self) -> tuple[str, ...]:
-        """By which a listener knows it."""
+        """The certificate subjects or token claim values that identify the application."""
         return self.subject or self.value
 
 
@@ -147,11 +149,11 @@ def listed(
     issuers: Mapping[str, Sequence[x509.Certificate]],
     people: Mapping[str, Mapping[str, str]] = MappingProxyType({}),
 ) -> bytes:
-    """What ListedNames.java and TokenNames.java read.
+    """Render the principal mapping file that ListedNames.java and TokenNames.java read.
 
-    :param issuers: the authorities that may sign for them, by listener.
-    :param people: by listener the domains of their addresses, each with the claim that has these;
-        an empty one is nobody's.
+    :param issuers: the external CAs that may sign application certificates, by listener.
+    :param people: by listener, the users' e-mail domains, each with the token claim that holds the
+        address. An empty domain matches no user.
     """
     lines = [
         f"{listener} {base64.b64encode(item.public_bytes(Encoding.DER)).decode()}\n"

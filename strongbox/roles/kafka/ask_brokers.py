@@ -1,19 +1,16 @@
-"""Asks the cluster's brokers who leads which partition and who is in sync.
+"""Reports the leader and ISR of every partition, or tests whether a broker is in sync.
 
 Runs on hosts, as root: ``python3 -I -c THIS QUESTION [in|out]``, see `roles.common.programs`. It
-does in a few hundredths of a second what Kafka's own tools need a Java process for. The question is
-JSON, see `roles.kafka.commands.question`.
+takes a few hundredths of a second, where Kafka's own tools start a JVM. QUESTION is JSON, see
+`roles.kafka.commands.question`.
 
-Prints one line of JSON: ``controller``, None while there is none, and ``partitions``, each with
-topic, number, leader (None while it is offline), replicas, in-sync replicas, the topic's own
-``min.insync.replicas`` (None when it has none) and the one in force; or ``problem``, when no broker
-could tell.
+Prints one line of JSON: ``controller`` (None while there is none) and ``partitions``, each with
+topic, number, leader (None while offline), replicas, ISR, the topic's own ``min.insync.replicas``
+(None if unset) and the effective one; or ``problem``, if no broker answered. ``racks`` lists the ID
+and rack of each live broker. Long output is compressed, see `answer_line`.
 
-If any broker has a rack, ``racks`` lists the ID and rack of each live one. A long answer is
-compressed, see `answer_line`.
-
-With ``in`` it prints nothing and succeeds once this host's broker says itself that it is in sync in
-all partitions that it has, with ``out`` once a broker says that no partition counts it as in sync.
+With ``in`` it prints nothing, and succeeds if this host's broker itself reports that it is in the
+ISR of all its partitions. With ``out`` it succeeds if a broker reports that this one is in no ISR.
 """
 
 from __future__ import annotations
@@ -41,29 +38,31 @@ from strongbox.roles.common.frames import (
 _AT_ONCE = 500
 _PAUSE_S = 0.5
 _PLAIN_BYTES = 64 << 10
-_LOOKS = 10  # all brokers are behind for a moment when another controller becomes the active one
+_LOOKS = 10  # all brokers lag briefly after the active controller changes
 
 
 def informed(question: dict[str, Any]) -> dict[str, Any]:
-    """The question, for those brokers only that have all metadata.
+    """Return the query with its servers limited to brokers that have caught up with the metadata
+    log.
 
-    One that has lost the controllers serves on, and answers from what it knew (KAFKA-20025). So
-    controllers are asked, which brokers that still know ZooKeeper do not do for others.
+    A broker that has lost the controllers keeps serving, and answers with stale metadata
+    (KAFKA-20025). So the controllers are asked directly: brokers in ZooKeeper mode do not forward
+    that request.
 
-    :raises OSError: when there is none.
+    :raises OSError: if no reachable broker has caught up.
     """
     if not question["quorum"]:
         return question
     for _ in range(_LOOKS):
-        known = first_answer(question, cluster)
-        now = first_answer(question | {"servers": question["quorum"]}, active)
-        follow = [
+        cluster_metadata = first_answer(question, cluster)
+        quorum = first_answer(question | {"servers": question["quorum"]}, active)
+        caught_up = [
             server
-            for node, server in known.brokers.items()
-            # In a cluster that somebody else installed, a broker may be a controller too.
-            if now.follows(node, False) or now.follows(node, True)
+            for node, server in cluster_metadata.brokers.items()
+            # In an adopted cluster, a broker may also be a controller.
+            if quorum.follows(node, False) or quorum.follows(node, True)
         ]
-        if servers := [server for server in question["servers"] if server in follow]:
+        if servers := [server for server in question["servers"] if server in caught_up]:
             return question | {"servers": servers}
         time.sleep(_PAUSE_S)
     raise OSError(
@@ -74,22 +73,22 @@ def informed(question: dict[str, Any]) -> dict[str, Any]:
 
 def describe(ask: Ask) -> dict[str, Any]:
     """Return the controller, the partitions and the racks of the live brokers."""
-    known = cluster(ask)
-    least = min_isr(ask, sorted({item.topic for item in known.partitions}))
+    meta = cluster(ask)
+    min_isr_of = min_isr(ask, sorted({item.topic for item in meta.partitions}))
     return {
-        "controller": known.controller if known.controller >= 0 else None,
+        "controller": meta.controller if meta.controller >= 0 else None,
         "partitions": [
             [item.topic, item.number, item.leader if item.leader >= 0 else None, item.replicas,
-             item.isr, *least[item.topic]]
-            for item in known.partitions
-            if item.topic in least
+             item.isr, *min_isr_of[item.topic]]
+            for item in meta.partitions
+            if item.topic in min_isr_of
         ],
-        "racks": [(broker, known.racks.get(broker, "")) for broker in known.brokers],
+        "racks": [(broker, meta.racks.get(broker, "")) for broker in meta.brokers],
     }  # fmt: skip
 
 
 def answer_line(answer: dict[str, Any]) -> str:
-    """Return the line to print. A long one is compressed, as it could have megabytes."""
+    """Return the result as one line of JSON, compressed if long, as it can reach megabytes."""
     text = json.dumps(answer)
     if len(text) <= _PLAIN_BYTES:
         return text
@@ -97,43 +96,49 @@ def answer_line(answer: dict[str, Any]) -> str:
 
 
 def min_isr(ask: Ask, topics: list[str]) -> dict[str, tuple[int | None, int]]:
-    """The topic's own setting and the one in force, without topics that were deleted meanwhile."""
-    found = {}
+    """Return each topic's own min.insync.replicas (None if unset) and the effective value.
+
+    Topics that were deleted meanwhile are omitted.
+    """
+    by_topic = {}
     # A broker reads each topic's settings from ZooKeeper before it answers.
     for first in range(0, len(topics), _AT_ONCE):
-        some = topics[first : first + _AT_ONCE]
-        answer = configs_of(ask(describe_configs(TOPIC, *some, setting=MIN_ISR)))
+        batch = topics[first : first + _AT_ONCE]
+        answer = configs_of(ask(describe_configs(TOPIC, *batch, setting=MIN_ISR)))
         for topic, settings in answer.items():
             if isinstance(settings, FrameError):
                 if settings.code == UNKNOWN_TOPIC:
                     continue
                 raise settings
             (setting,) = settings
-            least = int(setting.value or 0)
-            found[topic] = least if setting.source == OF_TOPIC else None, least
-    return found
+            effective = int(setting.value or 0)
+            by_topic[topic] = effective if setting.source == OF_TOPIC else None, effective
+    return by_topic
 
 
 def in_sync(known: Metadata, broker: int) -> bool:
-    """Whether it is in sync in all partitions that it has."""
+    """Return whether the broker is live and in the ISR of all its partitions."""
     return broker in known.brokers and all(
         broker in item.isr for item in known.partitions if broker in item.replicas
     )
 
 
 def dropped(known: Metadata, broker: int) -> bool:
-    """Whether no partition counts it as in sync; see `plan.counted_on`."""
+    """Return whether no partition counts the broker as in sync; see `plan.counted_on`."""
     return not any(broker in (item.isr or item.replicas) for item in known.partitions)
 
 
 def wait(question: dict[str, Any], until: str) -> bool:
-    """Whether the wait is over; when it is not, a moment has passed."""
-    is_so = {"in": in_sync, "out": dropped}[until]
+    """Test once whether the broker is in all its ISRs (``in``) or in none (``out``).
+
+    Sleeps briefly before returning False, so that callers can loop.
+    """
+    condition = {"in": in_sync, "out": dropped}[until]
     if until == "in":
-        # Others may not have noticed yet that it was away.
+        # Ask only this broker: the others may not have noticed yet that it was down.
         question = question | {"servers": question["servers"][:1]}
     with suppress(OSError):
-        if is_so(first_answer(informed(question), cluster), question["broker"]):
+        if condition(first_answer(informed(question), cluster), question["broker"]):
             return True
     time.sleep(_PAUSE_S)
     return False

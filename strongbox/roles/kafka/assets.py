@@ -1,4 +1,4 @@
-"""The SCRAM passwords and OIDC providers of the listeners, for the inventory."""
+"""Lists the SCRAM passwords and OIDC signing keys for the cryptographic inventory."""
 
 from __future__ import annotations
 
@@ -10,6 +10,8 @@ from strongbox.roles.kafka.users import MECHANISMS
 
 
 class LoginAssets(Part):
+    """Adds SCRAM passwords and OIDC signing keys to the cryptographic inventory."""
+
     @property
     def assets(self) -> Iterator[Asset]:
         settings = self.here.cluster.kafka

@@ -1,4 +1,4 @@
-"""Shell commands that ask and change a running broker. Pure."""
+"""Builds the shell commands that query and change a running broker. Pure."""
 
 from __future__ import annotations
 
@@ -13,14 +13,14 @@ from strongbox.roles.common.kafka_node import identity
 from strongbox.roles.kafka.layout import BrokerHost
 
 _ANSWER_S, _ASK_S = 5, 120
-_LOGINS_S = 900  # a hundred take seconds
+_LOGINS_S = 900  # a hundred logins take only seconds
 _ASK, _USERS, _LARGEST = (
     Path(__file__).parent / f"{name}.py" for name in ("ask_brokers", "set_users", "largest")
 )
 
 
 def question(host: BrokerHost) -> str:
-    """What `roles/kafka/ask_brokers.py` is asked on this broker."""
+    """Return the JSON argument that tells host programs how to connect to the brokers."""
     return json.dumps({
         "broker": host.settings.broker_id,
         "quorum": list(host.quorum.servers) if host.quorum and host.kraft else [],
@@ -30,52 +30,56 @@ def question(host: BrokerHost) -> str:
 
 
 def _identity(host: BrokerHost) -> dict[str, str]:
+    """Return the TLS stores for querying brokers; none while an adopted cluster's brokers
+    remain.
+    """
     return identity(None if host.settings.with_others else host.stores.internal)
 
 
 def users_question(host: BrokerHost) -> str:
-    """What `roles/kafka/set_users.py` is asked on this broker, which has a listener for logins."""
-    entrance = host.settings.with_passwords[0]
-    shown = host.stores.listening[entrance.name]
+    """Return the JSON argument of `roles/kafka/set_users.py`. The broker needs a SCRAM listener."""
+    listener = host.settings.with_passwords[0]
+    store = host.stores.listening[listener.name]
     return json.dumps({
         "host": host.common.hostname,
         "servers": host.bootstrap,
-        "login": entrance.port,
-        "shown": [shown.keystore, shown.password],
+        "login": listener.port,
+        "shown": [store.keystore, store.password],
         **_identity(host),
         "complete": host.settings.users_complete,
     })  # fmt: skip
 
 
 def users_command(host: BrokerHost, step: str) -> str:
-    """Shell command, for root, that looks at users' passwords or sets them; they come on stdin."""
+    """Return the root shell command that tests or sets the SCRAM passwords on its stdin.
+
+    :param step: ``look`` to test them, ``set`` to set them.
+    """
     return programs.command(_USERS, _LOGINS_S, users_question(host), step)
 
 
 def ask_command(host: BrokerHost, until: str = "") -> str:
-    """Shell command, for root, that asks the brokers about all partitions.
+    """Return the root shell command that prints the state of all partitions, within two minutes.
 
-    It ends within two minutes.
-
-    :param until: what it succeeds for, instead of printing; see `roles/kafka/ask_brokers.py`.
+    :param until: ``in`` or ``out``, to test the broker's ISR membership instead of printing; see
+        `roles/kafka/ask_brokers.py`.
     """
     return programs.command(_ASK, _ASK_S, question(host), *([until] if until else []))
 
 
 def largest_command(host: BrokerHost) -> str:
-    """Shell command, for root, that tells which topics take most of the broker's disks."""
+    """Return the root shell command that prints the largest topics on the broker's disks."""
     return programs.command(_LARGEST, _ASK_S, question(host), *host.log_dirs)
 
 
 def ready_command(host: BrokerHost) -> str:
-    """Shell command, for root, that succeeds once the broker serves on both listeners.
+    """Return a root shell command that succeeds once the INTERNAL and CLIENT listeners serve.
 
-    It shakes hands over TLS and verifies the broker's name; it ends within 5 seconds for each
-    listener.
+    It does a TLS handshake and verifies the broker's host name, within 5 seconds per listener.
     """
     internal, client = host.stores.internal, host.stores.client
-    # The broker has no certificate of a client, so the second handshake is one that the broker
-    # ends and logs; it comes once, as the listeners open together.
+    # The broker has no client certificate, so it aborts and logs the second handshake. That happens
+    # only once, as the listeners open together.
     port = host.settings.internal_port
     return (
         f"{listens_command(port)} && {_handshake(host, internal, port, _own(internal))} && "
@@ -84,21 +88,26 @@ def ready_command(host: BrokerHost) -> str:
 
 
 def _own(store: Store) -> str:
-    own = f" -cert {store.keystore} -key {store.keystore}"
-    return f"{own} -pass file:{store.password}" if store.password else own
+    """Return the ``openssl s_client`` options that present the store's certificate."""
+    options = f" -cert {store.keystore} -key {store.keystore}"
+    return f"{options} -pass file:{store.password}" if store.password else options
 
 
 def _handshake(
     host: BrokerHost, store: Store, port: int, own: str = "", vouching: Sequence[str] = ()
 ) -> str:
-    """:param vouching: more stores whose certificates are trusted, as an authority may have signed
-    what the listener shows that only its clients trust."""
+    """Return a shell command that succeeds if a verified TLS handshake with the port does.
+
+    :param own: the options that present a client certificate.
+    :param vouching: further stores to trust, as the listener's certificate may come from a CA that
+        only its clients trust.
+    """
     name, files = host.common.hostname, (store.truststore, *vouching)
-    ask = (
+    s_client = (
         f"timeout {_ANSWER_S} openssl s_client -connect {name}:{port} -servername {name} "
         f"-verify_return_error -verify_hostname {name}{own} -partial_chain"
     )
-    # s_client reads no PKCS#12 truststore, so the authorities come through a pipe, never a file.
+    # s_client cannot read a PKCS#12 truststore, so the CAs are piped in, never written to a file.
     trusted = (
         " ".join(
             f"openssl pkcs12 -in {file} -nokeys -passin file:{store.password} 2>/dev/null;"
@@ -107,4 +116,4 @@ def _handshake(
         if store.password
         else f"sed -n '/-BEGIN CERT/,/-END CERT/p' {' '.join(files)};"
     )
-    return f"{{ {trusted} }} | {ask} -CAfile /dev/fd/3 3<&0 </dev/null >/dev/null 2>&1"
+    return f"{{ {trusted} }} | {s_client} -CAfile /dev/fd/3 3<&0 </dev/null >/dev/null 2>&1"

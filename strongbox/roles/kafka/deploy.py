@@ -1,4 +1,4 @@
-"""The brokers: configured everywhere first, then started and rolled one by one."""
+"""Deploy steps for brokers: configure all, start the stopped ones, then do a rolling restart."""
 
 from __future__ import annotations
 
@@ -32,7 +32,7 @@ take_over, use_stores = KAFKA.take_over, KAFKA.use_stores
 
 
 def configure(node: BrokerHost) -> None:
-    """Configuration and unit of one host; what runs goes on as it is."""
+    """Write one broker's configuration and systemd unit, without restarting the broker."""
     tell_faults(node)
     if node.data_volumes:
         begun_folders(name="Kafka: log directories on new volumes", node=node)
@@ -40,7 +40,10 @@ def configure(node: BrokerHost) -> None:
 
 
 def tell_faults(node: BrokerHost) -> None:
-    """Called by every host; each fault is told once."""
+    """Warn of open CVEs, weak OIDC application checks and a rack that kafka_config overrides.
+
+    Call on every host. Warnings about CVEs and OIDC are logged once per run.
+    """
     for line in (*node.faults, *node.settings.unproven_applications):
         once(line, partial(host.log, line, logger.warning))
     if (settings := node.settings).rack and settings.rack != settings.broker_rack:
@@ -52,12 +55,14 @@ def tell_faults(node: BrokerHost) -> None:
 
 
 def are_configured(brokers: Brokers) -> bool:
-    """Whether any has a configuration, as it was when the run was planned."""
+    """Return whether any broker had a configuration file when the run was planned."""
     return any(item.internal_port is not None for item in KAFKA.look(brokers).values())
 
 
 def set_passwords(brokers: Brokers) -> None:
-    """Called by every host, once the brokers serve: one of them is enough."""
+    """Set the declared SCRAM passwords through one broker. Call on every host once
+    brokers serve.
+    """
     if host.name != next(filter(in_run, brokers), None):
         return
     node, settings = brokers[host.name], brokers[host.name].settings
@@ -67,55 +72,61 @@ def set_passwords(brokers: Brokers) -> None:
 
 @formerly("brokers", "stores_due", "stores_usable", "differs", "restart_due")
 def roll(brokers: Brokers, stores_due: OfHost, stores_usable: OfHost) -> None:
-    """Called by every host: starts what is down, then restarts what is outdated.
+    """Start stopped brokers, then restart outdated ones in a rolling restart. Call on every host.
 
-    :param stores_usable: whether that host can connect with the stores it has before this run.
+    :param stores_usable: whether a host can connect with the keystores that it had before this run.
     """
-    seen = KAFKA.look(brokers)
-    if refused := changes_refused(seen, brokers):
+    observed = KAFKA.look(brokers)
+    if refused := changes_refused(observed, brokers):
         raise OperationError("\n".join([*refused, "    Nothing was changed."]))
     if host.name in brokers:
-        _refuse_what_does_not_start(seen[host.name], brokers[host.name])
+        _refuse_what_does_not_start(observed[host.name], brokers[host.name])
     start_down(brokers, stores_due, stores_usable, lambda _: False)
-    once("restarts of brokers", lambda: _refuse_what_never_can(seen, brokers, stores_usable))
+    once("restarts of brokers", lambda: _refuse_what_never_can(observed, brokers, stores_usable))
     KAFKA.roll(brokers, stores_due)
 
 
 def _refuse_what_does_not_start(seen: SeenBroker, node: BrokerHost) -> None:
+    """Raise OperationError if the broker is due to restart and Kafka rejects its new
+    configuration.
+    """
     if not KAFKA.outdated(seen, node):
         return
-    if why := known(recall(trial.question(node)), "the result of Kafka's configuration test"):
+    if reason := known(recall(trial.question(node)), "the result of Kafka's configuration test"):
         raise OperationError(
             f"{host.name}: Kafka would not start with the declared kafka_config and "
-            f"kafka_jvm_options: {why}\n    Correct that setting, then run again. Nothing was "
+            f"kafka_jvm_options: {reason}\n    Correct that setting, then run again. Nothing was "
             "changed."
         )
 
 
 def all_serve(brokers: Brokers, stores_usable: OfHost) -> bool:
-    """Whether brokers accept one another and every partition can be read and written."""
+    """Return whether the brokers respond and every partition can be read and written."""
     serving = [name for name, item in KAFKA.look(brokers).items() if item.running]
-    asked = next(filter(stores_usable, serving), None)
-    partitions = ask(asked, brokers).partitions if asked else None
+    query_host = next(filter(stores_usable, serving), None)
+    partitions = ask(query_host, brokers).partitions if query_host else None
     return partitions is not None and plan.all_serve(
         partitions, next(iter(brokers.values())).settings.in_sync
     )
 
 
 def start_down(brokers: Brokers, stores_due: OfHost, stores_usable: OfHost, closed: OfHost) -> None:
-    """Called by every host: starts what is down, those that have data first."""
-    seen = KAFKA.look(brokers, closed)
+    """Start the stopped brokers, those with data first. Call on every host."""
+    observed = KAFKA.look(brokers, closed)
     complete = all(len(brokers) == len(item.brokers) for item in brokers.values())
     KAFKA.start_down(
         brokers,
-        plan.later(seen, complete),
+        plan.later(observed, complete),
         closed,
         askable=lambda name: stores_usable(name) and not stores_due(name),
     )
 
 
 def refuse_what_never_can(brokers: Brokers, name: str) -> None:
-    """While the run is planned: if a broker of that name stops, all partitions could spare it."""
+    """Raise OperationError if the host's broker has a partition with too few replicas to stop it.
+
+    Call while the run is planned. Does nothing for a host that is not a broker.
+    """
     if name in brokers:
         planned_refusals([name], name, brokers)
 
@@ -123,19 +134,25 @@ def refuse_what_never_can(brokers: Brokers, name: str) -> None:
 def _refuse_what_never_can(
     seen: Mapping[str, SeenBroker], brokers: Brokers, stores_usable: OfHost
 ) -> None:
-    """Asking needs a broker's stores. When nobody can be asked now, the gate still asks right
-    before each restart."""
+    """Raise OperationError if an outdated broker can never restart safely; warn of new racks.
+
+    The query needs a broker with usable keystores. If there is none yet, the health check before
+    each restart still applies.
+    """
     running = [name for name, item in seen.items() if item.running]
     stale = [name for name in filter(in_run, running) if KAFKA.outdated(seen[name], brokers[name])]
     serving = (name for name in running if not seen[name].silent)
     if stale:
-        asked = next(filter(stores_usable, serving), None)
-        planned_refusals(stale, asked, brokers)
-        _warn_of_new_racks(as_planned(asked, brokers).racks, brokers)
+        query_host = next(filter(stores_usable, serving), None)
+        planned_refusals(stale, query_host, brokers)
+        _warn_of_new_racks(as_planned(query_host, brokers).racks, brokers)
 
 
 def _warn_of_new_racks(running: Mapping[int, str], brokers: Brokers) -> None:
-    """:param running: the rack of each live broker, by ID; an empty string for none."""
+    """Warn if brokers in ZooKeeper mode still run without their declared rack.
+
+    :param running: the rack of each live broker, by ID; an empty string for none.
+    """
     if lacking := [
         name
         for name, node in brokers.items()

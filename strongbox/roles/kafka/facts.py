@@ -1,4 +1,4 @@
-"""What a broker runs, and what the cluster says of its partitions."""
+"""Probes and pyinfra facts for the state of a broker and of the cluster's partitions."""
 
 from __future__ import annotations
 
@@ -23,7 +23,7 @@ from strongbox.roles.kafka.plan import Partition
 
 
 def broker_question(node: BrokerHost) -> Question[SeenBroker]:
-    """The unit's state, what lies on disk, and whether the broker answers."""
+    """Return the probe for a broker's unit state, files on disk and responsiveness."""
     store = node.stores.internal
     return question(
         broker,
@@ -37,22 +37,22 @@ def broker_question(node: BrokerHost) -> Question[SeenBroker]:
 
 
 def runs_kafka_3_question(node: BrokerHost) -> Question[bool]:
+    """Return the probe for whether the running broker process is Kafka 3."""
     return question(runs_kafka_3, node.layout.service, blank=False)
 
 
 def joined_question(folder: str) -> Question[str]:
-    """
-    The day on which a broker came into its cluster, as its data says; empty before that.
+    """Return the probe for the date on which a broker joined its cluster; empty if it has not.
 
-    :param folder: with its data.
+    :param folder: the broker's log directory.
     """
     return question(joined_since, folder, blank="")
 
 
 class LargestTopics(Fact[list[tuple[str, int, Mapping[str, str | None]]]]):
-    """
-    Those that take most of a broker's disks, with their bytes there and what says how long they are
-    kept, as far as a broker could be asked.
+    """The largest topics on a broker's disks, each with its bytes and retention settings.
+
+    The settings are empty if no broker could be queried.
     """
 
     @override
@@ -60,13 +60,16 @@ class LargestTopics(Fact[list[tuple[str, int, Mapping[str, str | None]]]]):
         return StringCommand(f"{largest_command(node)} && echo {END}")
 
     def read(self, lines: list[str]) -> list[tuple[str, int, Mapping[str, str | None]]]:
-        return [(name, size, kept) for name, size, kept in json.loads(lines[-1])]
+        return [(name, size, retention) for name, size, retention in json.loads(lines[-1])]
 
 
 @dataclass(frozen=True)
 class Told:
-    """What brokers say of their cluster; ``partitions`` is None, with the problem, when none could
-    tell. ``controller`` is the active one's broker id, None while there is none."""
+    """The partitions, controller and racks that the brokers report.
+
+    If no broker answered, ``partitions`` is None and ``problem`` says why. ``controller`` is the
+    broker ID of the active controller, or None while there is none.
+    """
 
     partitions: Sequence[Partition] | None
     controller: int | None = None
@@ -75,34 +78,34 @@ class Told:
 
     @cached_property
     def in_sync_on(self) -> Mapping[int, Sequence[Partition]]:
-        """The partitions that have a broker in their ISR, by its ID."""
-        found: defaultdict[int, list[Partition]] = defaultdict(list)
+        """For each broker ID, the partitions that have this broker in their ISR."""
+        by_broker: defaultdict[int, list[Partition]] = defaultdict(list)
         for partition in self.partitions or ():
             for member in partition.isr:
-                found[member].append(partition)
-        return dict(found)
+                by_broker[member].append(partition)
+        return dict(by_broker)
 
 
 class ClusterState(Fact[Told]):
-    """The active controller, and what every partition's state is."""
+    """The pyinfra fact that reports the active controller and the state of every partition."""
 
     @override
     def command(self, node: BrokerHost) -> StringCommand:
-        # That it cannot tell is an answer too, which each caller judges.
+        # A failed query is a result too: each caller decides what it means.
         return StringCommand(f"{ask_command(node)} 2>&1; echo; echo {END}")
 
     def read(self, lines: list[str]) -> Told:
-        said = next(filter(None, reversed(lines)), '{"problem": "no answer in time"}')
+        last_line = next(filter(None, reversed(lines)), '{"problem": "no answer in time"}')
         try:
-            answer = json.loads(said)
+            answer = json.loads(last_line)
             if "zlib" in answer:
                 answer = json.loads(zlib.decompress(base64.b64decode(answer["zlib"])))
         except (ValueError, zlib.error):
-            answer = {"problem": said[:300]}
+            answer = {"problem": last_line[:300]}
         if "problem" in answer:
             return Told(None, problem=answer["problem"])
         partitions = [
-            Partition(topic, number, leader, tuple(replicas), frozenset(isr), *least)
-            for topic, number, leader, replicas, isr, *least in answer["partitions"]
+            Partition(topic, number, leader, tuple(replicas), frozenset(isr), *min_isr)
+            for topic, number, leader, replicas, isr, *min_isr in answer["partitions"]
         ]
         return Told(partitions, answer["controller"], racks=dict(answer.get("racks", ())))

@@ -1,4 +1,4 @@
-"""What lies on a broker: configuration, unit and `kafka-cli`, rendered from its settings. Pure."""
+"""Renders a broker's configuration files, systemd unit and `kafka-cli` script. Pure."""
 
 from __future__ import annotations
 
@@ -34,39 +34,40 @@ _TLS12 = tuple(
 
 
 def wanted(host: BrokerHost) -> list[ManagedDirectory | ManagedFile]:
-    """Folders and files in the order in which they must be written."""
+    """Return a broker's directories and files, in the order in which they must be written."""
     rendered = _rendered(host)
     issuers = {
-        item.name: host.authorities(item.issuers)
-        for item in host.settings.entrances
-        if item.issuers
+        listener.name: host.authorities(listener.issuers)
+        for listener in host.settings.entrances
+        if listener.issuers
     }
-    # The claim is told where no people come in too: a token that has it is no application's.
+    # The user claim is listed even if the listener admits no users: a token with that claim is
+    # never an application's.
     people = {
-        item.name: dict.fromkeys(item.people or ("",), item.provider.person_claim)
-        for item in host.settings.entrances
-        if item.provider
+        listener.name: dict.fromkeys(listener.people or ("",), listener.provider.person_claim)
+        for listener in host.settings.entrances
+        if listener.provider
     }
-    listed = (
+    principal_mapping = (
         applications.listed(host.settings.outside, issuers, people)
         + "".join(
-            list_lines(item.name, item.provider.proof, item.provider.required_scope)
-            for item in host.settings.entrances
-            if item.provider
+            list_lines(listener.name, listener.provider.proof, listener.provider.required_scope)
+            for listener in host.settings.entrances
+            if listener.provider
         ).encode()
     )
     return [
         *directories(host.common.base_dir, host.data_volumes),
         *rendered.of_config("cli-log4j.properties", "cli.properties"),
         ManagedFile(CLI, rendered.text("kafka-cli", tools=host.tools), "root", "root", "755"),
-        # A broker reads it again while it runs, also one that still has a listener taken out.
-        ManagedFile(host.applications, listed, "root", host.layout.service),
+        # A running broker rereads this file, even if it still has a listener that was removed.
+        ManagedFile(host.applications, principal_mapping, "root", host.layout.service),
         *_service(rendered)[0],
     ]
 
 
 def command(system: System) -> list[ManagedFile]:
-    """What has `sudo kafka-cli` found where sudo does not look for the broker's own commands."""
+    """Return a wrapper script that puts `kafka-cli` on sudo's PATH; none if it is already there."""
     if str(Path(CLI).parent) == system.commands:
         return []
     script = f'#!/bin/sh\n# Written by strongbox.\nexec {CLI} "$@"\n'
@@ -75,30 +76,34 @@ def command(system: System) -> list[ManagedFile]:
 
 
 def properties(host: BrokerHost) -> bytes:
-    """The content of ``server.properties``."""
+    """Return the content of the broker's ``server.properties``."""
     return _rendered(host).text("server.properties")
 
 
 def started_with(host: BrokerHost) -> dict[str, str]:
-    """See `Rendered.service`."""
+    """Return the digests that an up-to-date broker recorded at its start; see
+    `Rendered.service`.
+    """
     return _service(_rendered(host))[1]
 
 
 def _service(rendered: Rendered) -> tuple[list[ManagedFile], dict[str, str]]:
+    """Return the files whose change needs a restart, and the digests to be recorded at a start."""
     return rendered.service(*rendered.of_config("log4j.properties", "server.properties"))
 
 
 def _listener(host: BrokerHost, item: Entrance) -> dict[str, Any]:
-    """A port with TLS in the words of the template, and who is who there."""
+    """Return the template variables of a TLS listener, including its principal mapping."""
     cluster, protocols = host.common.cluster, host.settings.tls_protocols(item)
-    rules: list[str] = []  # for owners of certificates, where no class of ours says it
+    rules: list[str] = []  # principal mapping rules, unless a strongbox class builds principals
     principals = ""
-    logins: Mapping[str, Mapping[str, str]] = {}  # what each mechanism is told
+    logins: Mapping[str, Mapping[str, str]] = {}  # the properties of each SASL mechanism
     if item.name == "INTERNAL":
         comment = "Brokers and operators: certificates of the cluster's own authority."
         protocols = ("TLSv1.3",)
         rules = [rule("brokers", cluster, BROKER_PRINCIPAL)]
-        if host.quorum and not host.kraft:  # they tell brokers what to do that still know ZooKeeper
+        # during a migration, KRaft controllers send requests to brokers in ZooKeeper mode
+        if host.quorum and not host.kraft:
             rules.append(rule("controllers", cluster, CONTROLLER_PRINCIPAL))
         rules.append(rule("operators", cluster, "$1@operators"))
     elif item.login:
@@ -120,7 +125,7 @@ def _listener(host: BrokerHost, item: Entrance) -> dict[str, Any]:
         rules = [rule("clients", cluster, "$1")]
     return {
         "name": item.name,
-        "prefix": f"listener.name.{item.name.lower()}.",  # in capitals Kafka would ignore it
+        "prefix": f"listener.name.{item.name.lower()}.",  # Kafka ignores it in upper case
         "comment": comment,
         "opened": f"{item.name}://:{item.port}",
         "reached": f"{item.name}://{item.reached(host.common.hostname)}",
@@ -137,7 +142,7 @@ def _listener(host: BrokerHost, item: Entrance) -> dict[str, Any]:
 
 
 def _property_value(value: str) -> str:
-    """Escaped for a Java properties file."""
+    """Escape a value for a Java properties file."""
     escaped = value.replace("\\", "\\\\")
     return f"\\{escaped}" if escaped.startswith(" ") else escaped
 
@@ -149,7 +154,7 @@ _TEMPLATES.filters["property_value"] = _property_value
 def _rendered(host: BrokerHost) -> Rendered:
     settings, port = host.settings, host.settings.internal_port
     internal = Entrance("INTERNAL", port, True, False, "", port, hybrid=settings.is_internal_hybrid)
-    words = {
+    template_vars = {
         "title": "broker",
         "writable": [host.layout.root, *host.data_volumes],
         "listeners": [_listener(host, item) for item in (internal, *settings.entrances)],
@@ -170,4 +175,4 @@ def _rendered(host: BrokerHost) -> Rendered:
         "everybody_may": bool(settings.plain),
         "keys": [item.provider.keys for item in settings.entrances if item.provider],
     }
-    return Rendered(host, _TEMPLATES, words)
+    return Rendered(host, _TEMPLATES, template_vars)

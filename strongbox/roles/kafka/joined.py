@@ -1,4 +1,4 @@
-"""A cluster that somebody else installed, as the brokers that join it are told of it."""
+"""The kafka_joins setting: describes an existing cluster that new brokers join to adopt it."""
 
 from __future__ import annotations
 
@@ -27,7 +27,7 @@ Servers = Annotated[str, AfterValidator(_servers)]
 
 
 class Joined(Settings):
-    """A cluster that somebody else installed, as `strongbox adopt` prints it."""
+    """An existing cluster that strongbox did not install, as `strongbox adopt` prints it."""
 
     brokers: dict[int, Servers] = Field(
         strict=False,
@@ -69,6 +69,7 @@ class Joined(Settings):
 
     @model_validator(mode="after")
     def _agree(self) -> Self:
+        """Require either ZooKeeper with a protocol version, or KRaft controllers."""
         if bool(self.zookeeper) == bool(self.controllers):
             raise ValueError(
                 "needs either 'zookeeper' or 'controllers', but not both: copy kafka_joins as "
@@ -86,15 +87,15 @@ class Joined(Settings):
 
     @property
     def phase(self) -> Takeover:
-        """How far its way to our brokers is, as these are configured."""
+        """The phase of the takeover that the new brokers are configured for."""
         return self._phase
 
     def in_phase(self, phase: Takeover) -> Self:
-        found = self.model_copy()
-        found._phase = phase
-        return found
+        copy = self.model_copy()
+        copy._phase = phase
+        return copy
 
     @property
     def taken(self) -> set[int]:
-        """Numbers of its brokers and controllers."""
+        """The node IDs of the existing brokers and controllers."""
         return {*self.brokers, *map(int, re.findall(r"(\d+)@", self.controllers))}

@@ -1,8 +1,8 @@
-"""Tells which topics take most of a broker's disks, and for how long they are kept.
+"""Reports the largest topics on a broker's disks, with their retention settings.
 
-Runs on the broker, whether Kafka runs there or not: ``python3 -I -c THIS QUESTION FOLDER…``, see
-`roles.common.programs`. The question is that of `roles.common.brokers`: any broker tells what a
-topic's settings are. Prints one line of JSON, a list of names, bytes and settings.
+Runs on the broker's host, even if Kafka is down there: ``python3 -I -c THIS QUESTION FOLDER…``, see
+`roles.common.programs`. QUESTION is as for `roles.common.brokers`; any broker can supply the
+topics' settings. Prints one line of JSON: a list of name, bytes and settings.
 """
 
 from __future__ import annotations
@@ -23,14 +23,14 @@ _KEPT = ("cleanup.policy", "retention.ms", "retention.bytes")
 
 
 def sizes(folders: list[str]) -> Counter[str]:
-    """Bytes of each topic."""
-    found = Counter[str]()
+    """Return the bytes that each topic takes in the given log directories."""
+    by_topic = Counter[str]()
     for folder in folders:
         for path in Path(folder).glob("*-[0-9]*/"):
-            # Deleted ones end in a name of their own until they are gone.
+            # The directories of deleted, future and stray replicas have an extra suffix.
             topic = re.sub(r"-\d+(\.[0-9a-f]+-(delete|future|stray))?$", "", path.name)
-            found[topic] += sum(map(_size, path.iterdir()))
-    return found
+            by_topic[topic] += sum(map(_size, path.iterdir()))
+    return by_topic
 
 
 def _size(file: Path) -> int:
@@ -42,13 +42,13 @@ def _size(file: Path) -> int:
 
 def main(question: dict[str, Any], *folders: str) -> None:
     largest = sizes([*folders]).most_common(_MOST)
-    kept: dict[str, dict[str, str | None]] = {}
-    with suppress(OSError):  # without a broker that can be asked
-        asked = describe_configs(TOPIC, *(name for name, _ in largest))
-        for name, settings in first_answer(question, lambda ask: configs_of(ask(asked))).items():
+    retention: dict[str, dict[str, str | None]] = {}
+    with suppress(OSError):  # if no broker answers, report the sizes only
+        request = describe_configs(TOPIC, *(name for name, _ in largest))
+        for name, settings in first_answer(question, lambda ask: configs_of(ask(request))).items():
             if not isinstance(settings, FrameError):
-                kept[name] = {item.name: item.value for item in settings if item.name in _KEPT}
-    print(json.dumps([(name, size, kept.get(name, {})) for name, size in largest]))
+                retention[name] = {item.name: item.value for item in settings if item.name in _KEPT}
+    print(json.dumps([(name, size, retention.get(name, {})) for name, size in largest]))
 
 
 if __name__ == "__main__":

@@ -1,4 +1,4 @@
-"""Where things lie on a broker, and all that decides what they are. Pure."""
+"""A broker's paths and directories, and the inputs from which its files are rendered. Pure."""
 
 from __future__ import annotations
 
@@ -22,7 +22,7 @@ CHROOT = "/kafka"
 
 @dataclass(frozen=True)
 class Stores:
-    """``internal`` and ``client`` are the listeners' of those names, ``added`` those of more."""
+    """The keystores and truststores of a broker's INTERNAL, CLIENT and additional listeners."""
 
     internal: Store
     client: Store
@@ -30,22 +30,27 @@ class Stores:
 
     @property
     def listening(self) -> Mapping[str, Store]:
-        """Those of all listeners."""
+        """The stores of all listeners, by listener name."""
         return {"INTERNAL": self.internal, "CLIENT": self.client, **self.added}
 
 
 class Layout(Folders):
+    """The directories of the broker service."""
+
     service = USER
 
 
 @dataclass(frozen=True, kw_only=True)
 class BrokerHost(JavaHost):
-    """
-    ``brokers`` are ``host:port`` of every broker's listener for others; ``quorum`` are the
-    controllers that it follows, beside an ``ensemble`` of ZooKeeper only while a cluster leaves
-    that, and ``has_controllers`` whether any are declared;
-    ``data_volumes`` are mount points of volumes that hold nothing but partitions; ``authorities``
-    reads a listener's file of authorities outside; ``faults`` are those that its release has open.
+    """Everything that is needed to configure one broker.
+
+    :param brokers: ``host:port`` of every broker's inter-broker listener.
+    :param data_volumes: mount points of the volumes that hold only partitions.
+    :param quorum: the KRaft controllers that the broker uses.
+    :param ensemble: the ZooKeeper ensemble; set together with ``quorum`` only during a migration.
+    :param has_controllers: whether the inventory declares any controllers.
+    :param faults: the unfixed CVEs of its Kafka release.
+    :param authorities: reads the certificates from a listener's file of external CAs.
     """
 
     folders = Layout
@@ -62,12 +67,12 @@ class BrokerHost(JavaHost):
 
     @property
     def kraft(self) -> bool:
-        """Whether it knows controllers only, and no ensemble."""
+        """Whether the broker runs in KRaft mode, without ZooKeeper."""
         return self.quorum is not None and self.ensemble is None
 
     @property
     def tools(self) -> Sequence[Tool]:
-        """What its `kafka-cli` can run."""
+        """The tools that this broker's `kafka-cli` offers."""
         if not self.kraft:
             return self.release.tools
         return [
@@ -77,24 +82,26 @@ class BrokerHost(JavaHost):
 
     @property
     def properties(self) -> str:
-        """Path of its configuration."""
+        """The path of server.properties."""
         return f"{self.layout.config}/server.properties"
 
     @property
     def store_files(self) -> Sequence[str]:
-        # Not the one for ZooKeeper: that connection reads its stores anew each time it is made.
+        # The ZooKeeper store is left out: it is reread for each new connection.
         stores = self.stores.listening.values()
         return sorted(path for store in stores for path in (store.keystore, store.truststore))
 
     @property
     def applications(self) -> str:
-        """The list of those with certificates of authorities outside."""
+        """The path of the file that maps external certificates and OIDC tokens to principals."""
         return f"{self.layout.config}/applications"
 
     @property
     def log_dirs(self) -> list[str]:
-        """Folders of the partitions, each below the top of its volume: ext4 has lost+found there,
-        which Kafka would take for a partition."""
+        """Kafka's log directories.
+
+        Each is a subdirectory of its volume, as Kafka would take ext4's lost+found for a partition.
+        """
         return [f"{mount}/kafka" for mount in self.data_volumes] or [self.layout.data]
 
     @property
@@ -103,13 +110,13 @@ class BrokerHost(JavaHost):
 
     @property
     def bootstrap(self) -> list[str]:
-        """This broker first; the others, so that the tools work while this one is down."""
+        """The bootstrap servers: this broker first, then the others, for when this one is down."""
         own = f"{self.common.hostname}:{self.settings.asked_port}"
         return [own, *sorted(set(self.brokers) - {own})]
 
 
 def directories(base_dir: str, data_volumes: Sequence[str] = ()) -> list[ManagedDirectory]:
-    """The folders that must be there before the stores are written."""
+    """Return the directories that must exist before a broker's keystores are written."""
     layout = Layout(base_dir)
     return layout.directories(
         layout.records,

@@ -1,4 +1,4 @@
-"""Which client libraries that work with Kafka 3.9 cannot connect to Kafka 4. Pure."""
+"""Detects client libraries that work with Kafka 3.9 but cannot connect to Kafka 4. Pure."""
 
 from __future__ import annotations
 
@@ -6,7 +6,7 @@ import re
 
 # Earlier versions send a SCRAM nonce that only Kafka 3 tolerates.
 _SCRAM_FROM = "2.6.1"
-# Bindings append librdkafka's version to their own, or are numbered as it is.
+# Bindings append librdkafka's version to their own, or share its version number.
 _LIBRDKAFKA = (
     re.compile(r"(?:librdkafka |-(?:lib)?rdkafka-)v?(\d+\.\d+\.\d+)"),
     re.compile(r"^confluent-kafka-(?:python|go|dotnet) v?(\d+\.\d+\.\d+)"),
@@ -27,9 +27,9 @@ def problem(library: str, uses_scram: bool) -> str:
     if not uses_scram:
         return ""
     fix = f"SCRAM needs librdkafka {_SCRAM_FROM} or later, and it uses {library}"
-    found = next(filter(None, (pattern.search(library) for pattern in _LIBRDKAFKA)), None)
-    if found:
-        is_old = _numbers(found[1]) < _numbers(_SCRAM_FROM)
+    match = next(filter(None, (pattern.search(library) for pattern in _LIBRDKAFKA)), None)
+    if match:
+        is_old = _numbers(match[1]) < _numbers(_SCRAM_FROM)
         return f"will be locked out by Kafka 4: {fix}; upgrade that first" if is_old else ""
     if _BINDING.search(library):
         return f"may be locked out by Kafka 4: {fix}; ask its owner for librdkafka's version"

@@ -1,4 +1,4 @@
-"""What is the brokers' own in how they start, restart and take over certificates."""
+"""The broker-specific steps of starts and restarts, their health checks, and SCRAM user setup."""
 
 from __future__ import annotations
 
@@ -44,94 +44,95 @@ from strongbox.roles.kafka.layout import BrokerHost
 Brokers = Mapping[str, BrokerHost]
 _REFILL, _REFILL_S = Path(__file__).with_name("refill.py"), 120
 _GIB = 1 << 30
-_MOST_ASKED = 3  # each of them tries all brokers
+_MOST_ASKED = 3  # each of these hosts tries all brokers
 
 
 def in_sync_command(node: BrokerHost) -> str:
-    """Shell command that succeeds once this broker is in sync in all partitions it has."""
+    """Return a shell command that succeeds once the broker is in the ISR of all its partitions."""
     return f"{{ {ready_command(node)}; }} && {ask_command(node, 'in')} 2>/dev/null"
 
 
 def changes_refused(seen: Mapping[str, SeenBroker], brokers: Brokers) -> list[str]:
-    """What is declared for brokers of this run and cannot come to be with the data they have, or
-    while brokers run; one message each."""
+    """Return one message per declared change that the brokers' present state does not allow.
+
+    Examples are a new broker ID for existing data, or a new internal port while brokers run. Only
+    the brokers of this run are checked.
+    """
     running = sorted(name for name, item in seen.items() if item.running)
-    here = [name for name in sorted(seen) if in_run(name)]
-    found = []
-    moved: dict[tuple[int, int], list[str]] = {}
-    follow = [name for name in here if seen[name].has_quorum]
-    if follow and not brokers[follow[0]].has_controllers:
-        found.append(
-            f"{', '.join(follow)}: these brokers use KRaft controllers, but the inventory has "
+    in_this_run = [name for name in sorted(seen) if in_run(name)]
+    problems = []
+    port_changes: dict[tuple[int, int], list[str]] = {}
+    kraft = [name for name in in_this_run if seen[name].has_quorum]
+    if kraft and not brokers[kraft[0]].has_controllers:
+        problems.append(
+            f"{', '.join(kraft)}: these brokers use KRaft controllers, but the inventory has "
             "none: put the group controllers back. To roll back to ZooKeeper, see `strongbox help "
             "migration`"
         )
-    if strange := [
-        name for name in here
+    if joined := [
+        name for name in in_this_run
         if seen[name].has_data and seen[name].joins and not brokers[name].settings.joins
     ]:  # fmt: skip
-        found.append(
-            f"{', '.join(strange)}: these brokers still depend on the ZooKeeper or the controllers "
+        problems.append(
+            f"{', '.join(joined)}: these brokers still depend on the ZooKeeper or the controllers "
             "of the cluster that they joined: put kafka_joins back"
         )
-    for name in here:
+    for name in in_this_run:
         item, settings = seen[name], brokers[name].settings
         if item.broker_id not in (None, settings.broker_id):
-            found.append(
+            problems.append(
                 f"{name}: kafka_broker_id is {settings.broker_id}, but its data folder belongs to "
                 f"broker {item.broker_id}, and Kafka would not start: set it back to "
                 f"{item.broker_id}. To change the ID, first drain the broker "
                 f"(deploys/move_partitions.py --data move_off={name}), then empty its data folder."
             )
         if left := [path for path in item.with_partitions if path not in brokers[name].log_dirs]:
-            found.append(
+            problems.append(
                 f"{name}: {', '.join(left)} hold{'s' * (len(left) == 1)} partitions and would no "
                 "longer be in log.dirs: declare the volume again, or first drain the broker "
                 f"(deploys/move_partitions.py --data move_off={name})."
             )
         first, *others = brokers[name].log_dirs
         if item.has_quorum and item.log_dirs and item.log_dirs[0] in others:
-            found.append(
+            problems.append(
                 f"{name}: {first} would come before {item.log_dirs[0]} in log.dirs, but the first "
                 "directory must keep the metadata log, or the broker does not start: give the new "
                 "volume a name that sorts after the others"
             )
         if item.internal_port not in (None, settings.internal_port):
-            moved.setdefault((item.internal_port, settings.internal_port), []).append(name)
+            port_changes.setdefault((item.internal_port, settings.internal_port), []).append(name)
     if running:
-        found += [
+        problems += [
             f"{', '.join(names)}: kafka_internal_port cannot change from {present} to {declared} "
             f"while {', '.join(running)} run{'s' * (len(running) == 1)}: kafka-cli and the safety "
             "check before each restart would look for all brokers on the new port. Set it back to "
             f"{present}, or stop all brokers first (sudo systemctl stop kafka on each) and run "
             "again."
-            for (present, declared), names in moved.items()
+            for (present, declared), names in port_changes.items()
         ]
-    return found
+    return problems
 
 
 @operation()
 def begun_folders(node: BrokerHost) -> Commands:
-    """
-    Tells a broker's new folders by whose they are, before its configuration names them.
+    """Copy meta.properties into a broker's new log directories, before they are configured.
 
-    Otherwise it would count as one that has lost its data, and where there are controllers it would
-    not start.
+    Otherwise the broker would seem to have lost its data, and with KRaft it would not start.
     """
 
-    def new(seen: SeenBroker) -> list[str]:
-        known = seen.log_dirs if seen.has_data else ()
-        return [path for path in node.log_dirs if known and path not in known]
+    def find_new_dirs(seen: SeenBroker) -> list[str]:
+        configured = seen.log_dirs if seen.has_data else ()
+        return [path for path in node.log_dirs if configured and path not in configured]
 
-    seen = KAFKA.settled(node, lambda seen: bool(new(seen)))
-    if not new(seen):
+    seen = KAFKA.settled(node, lambda seen: bool(find_new_dirs(seen)))
+    if not find_new_dirs(seen):
         host.noop("there are no new log directories")
         return
-    changing(f"initialise {', '.join(new(seen))}")
+    changing(f"initialise {', '.join(find_new_dirs(seen))}")
     user, file = node.layout.service, "meta.properties"
-    # Kafka gives each the number of its own that it lacks then.
+    # Kafka assigns a new directory.id to each directory that lacks one.
     script = (
-        f"umask 077; for d in {' '.join(new(seen))}; do [ -s $d/{file} ] || {{ "
+        f"umask 077; for d in {' '.join(find_new_dirs(seen))}; do [ -s $d/{file} ] || {{ "
         f"grep -v ^directory.id= {seen.log_dirs[0]}/{file} >$d/{file}.new && "
         f"sync $d/{file}.new && mv $d/{file}.new $d/{file}; }} || exit; done"
     )
@@ -141,6 +142,10 @@ def begun_folders(node: BrokerHost) -> Commands:
 
 
 def _prepare(brokers: Brokers, after_others: bool) -> Commands:
+    """Prepare a broker without data for its start: format its storage, if it uses KRaft.
+
+    :param after_others: other brokers have data, so first wait until this one has left all ISRs.
+    """
     node = brokers[host.name]
     if after_others:
         yield from _dropped_from_isr(node, brokers)
@@ -149,25 +154,26 @@ def _prepare(brokers: Brokers, after_others: bool) -> Commands:
 
 
 def _dropped_from_isr(node: BrokerHost, brokers: Brokers) -> Commands:
-    """Waits until no partition counts this empty broker as in sync.
+    """Wait until this empty broker is in no partition's ISR.
 
-    Brokers that have data serve by now. Where this one led, they have elected another and dropped
-    it; where it followed, the leader drops it after replica.lag.time.max.ms. A partition that it
-    alone had is offline, and would come back empty: refused. What this does not see is data that
-    all in-sync replicas have lost, or a broker that started without this run.
+    The brokers with data are serving by now. Where this broker led, they have elected another
+    leader and dropped it; where it followed, the leader drops it after replica.lag.time.max.ms. If
+    it was a partition's only in-sync replica, the start is refused, as that partition would come
+    back empty. This cannot detect data that all in-sync replicas have lost, or a broker started
+    outside this run.
     """
     broker = node.settings.broker_id
-    told = ask(host.name, brokers)
-    if told.partitions is None:
+    report = ask(host.name, brokers)
+    if report.partitions is None:
         raise OperationError(
             f"{host.name}: not started, as its data folder is empty, and no broker could report "
-            f"whether it is still in the ISR of any partition: {told.problem}\n"
+            f"whether it is still in the ISR of any partition: {report.problem}\n"
             "    Start the brokers that have data first, then run again."
         )
-    counted = plan.counted_on(told.partitions, broker)
-    if only := [item for item in counted if item.isr <= {broker}]:
-        raise OperationError(plan.lost(only, host.name, has_quorum=node.kraft))
-    if not counted:
+    still_in_isr = plan.counted_on(report.partitions, broker)
+    if sole_replica := [item for item in still_in_isr if item.isr <= {broker}]:
+        raise OperationError(plan.lost(sole_replica, host.name, has_quorum=node.kraft))
+    if not still_in_isr:
         return
     timeout_s = node.settings.start_timeout_s
     yield WaitCommand(
@@ -182,18 +188,20 @@ def _dropped_from_isr(node: BrokerHost, brokers: Brokers) -> Commands:
 
 
 def ask(asked: str, brokers: Brokers) -> Told:
-    """What the brokers say of their cluster when the host *asked* asks them."""
-    found = inventory.get_host(asked).get_fact(ClusterState, node=brokers[asked])
-    return found or Told(None, problem="the host could not be queried; see the error above")
+    """Query the brokers from the host *asked*, and return the state of the partitions."""
+    report = inventory.get_host(asked).get_fact(ClusterState, node=brokers[asked])
+    return report or Told(None, problem="the host could not be queried; see the error above")
 
 
 def _told(name: str, brokers: Brokers) -> Told:
-    """What the brokers say to that host, or to another: one that was away may have no certificate
-    that they accept."""
+    """Query the cluster's state from the named host or, if that fails, from the other brokers.
+
+    A host that was offline may have no certificate that the brokers accept.
+    """
     first = ask(name, brokers)
     for other in sorted(brokers.keys() - {name}) if first.partitions is None else ():
-        if (told := ask(other, brokers)).partitions is not None:
-            return told
+        if (report := ask(other, brokers)).partitions is not None:
+            return report
     return first
 
 
@@ -205,26 +213,30 @@ def _blocked(
 
 
 def _refused(name: str, brokers: Brokers) -> str:
+    """Return why the broker cannot restart safely now; empty if it can, or unsafe ones
+    are allowed.
+    """
     if brokers[name].settings.allow_unsafe_restart:
         return ""
-    told = _told(name, brokers)
-    if told.partitions is None:
+    report = _told(name, brokers)
+    if report.partitions is None:
         return (
             f"{name}: not restarted, as no broker could report whether the restart is safe for its "
-            f"partitions: {told.problem}\n"
+            f"partitions: {report.problem}\n"
             f"    {name} keeps running with its old configuration; the new configuration and "
             "certificates are on disk. Fix the cause and run again: the next run continues with "
             "this broker.\n"
             "    To restart it anyway: --data kafka_allow_unsafe_restart=True"
         )
-    found = _blocked(name, told.partitions, brokers)
-    return plan.refusal(found, name) if found else ""
+    blocking = _blocked(name, report.partitions, brokers)
+    return plan.refusal(blocking, name) if blocking else ""
 
 
 def _is_a_broker_the_controller(brokers: Brokers) -> bool:
-    """With KRaft, brokers name a random one of themselves as the controller.
+    """Return whether the active controller is a broker, as it is with ZooKeeper.
 
-    In a migration, KRaft takes over once all brokers have been configured for it.
+    With KRaft, metadata responses name a random broker as the controller. In a migration, KRaft
+    takes over once all brokers have been configured for it.
     """
     node = next(iter(brokers.values()))
     if node.quorum is None:
@@ -233,6 +245,9 @@ def _is_a_broker_the_controller(brokers: Brokers) -> bool:
 
 
 def _controller(brokers: Brokers) -> str | None:
+    """Return the host of the broker that is the active controller; None with KRaft or if
+    unknown.
+    """
     if not _is_a_broker_the_controller(brokers):
         return None
     first = next(iter(brokers))
@@ -244,7 +259,7 @@ def _controller(brokers: Brokers) -> str | None:
 
 def _batch_size(brokers: Brokers) -> int:
     settings = [node.settings for node in brokers.values()]
-    most = min(item.restart_batch for item in settings)
+    limit = min(item.restart_batch for item in settings)
     one_at_a_time = {
         # Without the safety check, a batch would multiply the partitions that are offline at once.
         "kafka_allow_unsafe_restart": any(item.allow_unsafe_restart for item in settings),
@@ -252,120 +267,133 @@ def _batch_size(brokers: Brokers) -> int:
         "kafka_joins": any(item.joins for item in settings),
     }
     for setting, is_set in one_at_a_time.items():
-        if is_set and most > 1:
+        if is_set and limit > 1:
             logger.warning(f"Kafka: one host at a time in this run, as {setting} is set")
             return 1
     # Kafka refuses to create a topic with more replicas than there are live brokers.
-    return max(1, min(most, len(brokers) - settings[0].default_replication_factor))
+    return max(1, min(limit, len(brokers) - settings[0].default_replication_factor))
 
 
 def _first_report(names: Sequence[str], brokers: Brokers) -> Told:
-    told = Told(None, problem="no broker is running")
+    """Query the cluster's state from the first few named hosts in turn, until one gets an
+    answer.
+    """
+    report = Told(None, problem="no broker is running")
     for name in names[:_MOST_ASKED]:
-        if (told := ask(name, brokers)).partitions is not None:
+        if (report := ask(name, brokers)).partitions is not None:
             break
-    return told
+    return report
 
 
 def _placement(brokers: Brokers) -> Placement | None:
+    """Return which brokers share partitions, their racks and the controller; None if unknown."""
     serving = [name for name, it in KAFKA.look(brokers).items() if it.running and not it.silent]
-    told = _first_report(serving, brokers)
-    if told.partitions is None:
+    report = _first_report(serving, brokers)
+    if report.partitions is None:
         return None
     ids = {name: node.settings.broker_id for name, node in brokers.items()}
     node = next(iter(brokers.values()))
-    leader = told.controller if _is_a_broker_the_controller(brokers) else None
+    leader = report.controller if _is_a_broker_the_controller(brokers) else None
     return Placement(
-        placement.neighbours(told.partitions, ids, node.settings.in_sync),
+        placement.neighbours(report.partitions, ids, node.settings.in_sync),
         racks={name: node.settings.broker_rack for name, node in brokers.items()},
         leader=next((name for name in ids if ids[name] == leader), None),
     )
 
 
 def _batch_refused(batch: Sequence[str], brokers: Brokers) -> str:
+    """Return why this batch of brokers cannot stop together now; empty if it can."""
     # Other hosts of the batch may be rebooting.
-    told = _first_report([host.name, *(name for name in brokers if name not in batch)], brokers)
-    if told.partitions is None:
+    report = _first_report([host.name, *(name for name in brokers if name not in batch)], brokers)
+    if report.partitions is None:
         return (
             f"{few(batch)}: not restarted, as no broker could report whether this batch is safe to "
-            f"stop: {told.problem}\n"
+            f"stop: {report.problem}\n"
             "    Fix the cause and run again: the next run continues with these brokers."
         )
     ids = {name: brokers[name].settings.broker_id for name in batch}
-    return placement.batch_refusal(told.partitions, ids, brokers[host.name].settings.in_sync)
+    return placement.batch_refusal(report.partitions, ids, brokers[host.name].settings.in_sync)
 
 
 def as_planned(asked: str | None, brokers: Brokers) -> Told:
-    """What brokers say while the run is planned, to the first who asks.
+    """Return the cluster's state as of planning. Only the first call in a run queries the brokers.
 
-    :param asked: a host that can ask, None when stores are missing on all.
+    :param asked: the host to query from; None if no host has usable keystores.
     """
-    nobody = Told(None, problem="no host has a usable keystore to query the brokers with")
-    return once("brokers as planned", lambda: ask(asked, brokers) if asked else nobody)
+    no_report = Told(None, problem="no host has a usable keystore to query the brokers with")
+    return once("brokers as planned", lambda: ask(asked, brokers) if asked else no_report)
 
 
 @formerly(outdated_brokers="names", told="asked")
 def planned_refusals(names: Sequence[str], asked: str | Told | None, brokers: Brokers) -> None:
-    """Refuses a run, before it changes anything, that would come to a restart no wait can allow.
+    """Raise OperationError if a broker has a partition with too few replicas for a safe restart.
 
-    :param names: of brokers that restart.
-    :param asked: see `as_planned`.
+    Waiting cannot help such a partition, so the run is refused before it changes anything.
+
+    :param names: the hosts of the brokers that will restart.
+    :param asked: the host to query from (see `as_planned`), or a report that was already fetched.
     """
-    # Between two halves of a run that was killed nobody may answer; the gate asks again.
-    told = asked if isinstance(asked, Told) else as_planned(asked, brokers)
+    # After a killed run, possibly no broker answers. The health check before each restart queries
+    # again.
+    report = asked if isinstance(asked, Told) else as_planned(asked, brokers)
     for name in names:
-        partitions = told.in_sync_on.get(brokers[name].settings.broker_id, ())
-        never = [item for item in _blocked(name, partitions, brokers) if not item.may_pass]
-        if never and not brokers[name].settings.allow_unsafe_restart:
-            raise OperationError(f"{plan.refusal(never, name)}\n    Nothing was changed.")
+        partitions = report.in_sync_on.get(brokers[name].settings.broker_id, ())
+        never_safe = [item for item in _blocked(name, partitions, brokers) if not item.may_pass]
+        if never_safe and not brokers[name].settings.allow_unsafe_restart:
+            raise OperationError(f"{plan.refusal(never_safe, name)}\n    Nothing was changed.")
 
 
 @operation()
 def set_users(node: BrokerHost) -> Commands:
-    """
-    Gives users their declared passwords; one that is in force already is left alone.
+    """Set the declared SCRAM passwords that do not work yet, and remove undeclared credentials.
 
-    + node: the broker that is asked to
+    Users that are not declared at all are removed only with kafka_users_complete.
+
+    + node: the broker through which the changes are made
     """
     settings = node.settings
     try:
-        found = once("passwords of users", lambda: users.passwords(settings.users))
+        declared = once("passwords of users", lambda: users.passwords(settings.users))
     except SecretError as error:
         raise OperationError(str(error)) from None
     passwords = json.dumps({
         name: {mechanism: secret.reveal() for mechanism, secret in slots.items()}
-        for name, slots in found.items()
+        for name, slots in declared.items()
     })  # fmt: skip
-    seen: dict[str, list[tuple[str, str]]] = {}
+    diff: dict[str, list[tuple[str, str]]] = {}
     with suppress(Unanswered):
-        seen = ask_program(host, users_command(node, "look"), passwords)
-    # While the run is only planned, the listener may not be there yet.
-    due = seen.get("due", [(name, item) for name, slots in found.items() for item in slots])
-    if not due and not seen.get("gone"):
+        diff = ask_program(host, users_command(node, "look"), passwords)
+    # During planning, the SCRAM listener may not exist yet.
+    to_set = diff.get("due", [(name, item) for name, slots in declared.items() for item in slots])
+    if not to_set and not diff.get("gone"):
         host.noop("every user has the declared password")
         return
-    for name, mechanism in due:
+    for name, mechanism in to_set:
         changing(f"set the password of {name} for {mechanism}")
-    for name, mechanism in seen.get("gone", ()):
+    for name, mechanism in diff.get("gone", ()):
         changing(f"remove the password of {name} for {mechanism}")
     yield StringCommand(users_command(node, "set"), _stdin=passwords)
 
 
 def _fills(name: str, brokers: Brokers) -> str:
-    of = inventory.get_host(name)
-    found = of.get_fact(LargestTopics, node=brokers[name], _ignore_errors=True)
-    topics = "; ".join(plan.kept(*item) for item in found or ())
+    """Return the end of a disk usage warning that names the broker's largest topics, if known."""
+    broker_host = inventory.get_host(name)
+    largest = broker_host.get_fact(LargestTopics, node=brokers[name], _ignore_errors=True)
+    topics = "; ".join(plan.kept(*item) for item in largest or ())
     return f", mostly with {topics}: see `strongbox help operations`" if topics else ""
 
 
 def _overfills(name: str, brokers: Brokers) -> str:
+    """Return an error message if the broker's disks cannot hold the replicas it lacks;
+    else empty.
+    """
     node = brokers[name]
     command = programs.command(_REFILL, _REFILL_S, question(node), *node.log_dirs)
     try:
-        told = ask_program(inventory.get_host(name), command)
-    except Unanswered:  # there is nobody from whom it could copy
+        estimate = ask_program(inventory.get_host(name), command)
+    except Unanswered:  # no broker is up to replicate from
         return ""
-    free, topics = told["free"], Counter[str](told["topics"])
+    free, topics = estimate["free"], Counter[str](estimate["topics"])
     comes = sum(topics.values())
     if comes <= free:
         return ""

@@ -1,4 +1,4 @@
-"""What a broker has where its system looks for commands."""
+"""Makes `kafka-cli` available on sudo's PATH on brokers."""
 
 from __future__ import annotations
 
@@ -11,6 +11,10 @@ from strongbox.roles.kafka.files import command
 
 
 class Command(Part):
+    """Installs the wrapper that puts `kafka-cli` on sudo's PATH, where the distribution
+    needs one.
+    """
+
     def install(self) -> None:
         if found := [*self.files]:
             managed_paths(name="Kafka: kafka-cli in sudo's PATH", wanted=found)

@@ -1,4 +1,4 @@
-"""Which brokers share partitions, and which partitions share racks. Pure."""
+"""Analyses replica placement, for restart batches and for rack awareness. Pure."""
 
 from __future__ import annotations
 
@@ -11,18 +11,18 @@ from strongbox.roles.kafka.plan import Partition
 
 
 def _holders(partition: Partition) -> frozenset[int]:
-    """During a reassignment, Kafka lists both the old and the new replicas."""
+    """Return the IDs of the partition's brokers: during a reassignment, both old and new ones."""
     return partition.isr.union(partition.replicas)
 
 
 def neighbours(
     partitions: Iterable[Partition], ids: Mapping[str, int], default_min_isr: int
 ) -> dict[str, set[str]]:
-    """Return, for each host, the others that must not be in its batch.
+    """Return, for each host, the other hosts that must not be in its restart batch.
 
     These are the brokers with which it shares a partition. A replica that is out of sync counts, as
-    it may be back in sync by then. A broker with a partition that can never spare it, such as one
-    with a single replica, is in a batch with no other.
+    it may be back in sync by then. A broker with a partition that has too few replicas for a safe
+    restart, such as only one, conflicts with all others.
 
     :param ids: the broker ID of each host.
     """
@@ -55,19 +55,21 @@ def batch_refusal(
     :param batch: the broker ID of each host in it.
     """
     ids, names = {*batch.values()}, few([*batch])
-    held = [(item, found) for item in partitions if (found := _holders(item) & ids)]
-    if twice := [item for item, found in held if len(found) > 1]:
+    affected = [
+        (partition, members) for partition in partitions if (members := _holders(partition) & ids)
+    ]
+    if twice := [partition for partition, members in affected if len(members) > 1]:
         return (
             f"{names}: not restarted, as this batch holds several replicas of {few(twice)}, which "
             "were created or reassigned after it was planned: run the same command again"
         )
-    of: defaultdict[int, list[Partition]] = defaultdict(list)
-    for item, (broker,) in held:
-        of[broker].append(item)
+    by_broker: defaultdict[int, list[Partition]] = defaultdict(list)
+    for partition, (broker,) in affected:
+        by_broker[broker].append(partition)
     for name, broker in batch.items():
-        if found_blocked := plan.blocked(of[broker], broker, default_min_isr):
+        if blocking := plan.blocked(by_broker[broker], broker, default_min_isr):
             return (
-                f"{plan.refusal(found_blocked, name)}\n    This holds up its whole batch: {names}. "
+                f"{plan.refusal(blocking, name)}\n    This holds up its whole batch: {names}. "
                 "With that setting, brokers restart one at a time."
             )
     return ""

@@ -1,4 +1,4 @@
-"""Which partitions forbid that a broker restarts, and who starts when the others serve. Pure."""
+"""Decides whether a broker can restart safely, and which brokers must start last. Pure."""
 
 from __future__ import annotations
 
@@ -14,10 +14,11 @@ _SHOWN = 10
 
 @dataclass(frozen=True)
 class Partition:
-    """A partition as the broker that was asked knows it.
+    """A partition's leader, replicas and ISR, as one broker reported them.
 
-    ``leader`` is None while it is offline. ``min_isr`` is the topic's own, None when it has none:
-    then that of the brokers counts, ``brokers_min_isr`` being what they were started with.
+    ``leader`` is None while the partition is offline. ``min_isr`` is the topic's own
+    min.insync.replicas. If it is None, the brokers' default applies; ``brokers_min_isr`` is the
+    default that they were started with.
     """
 
     topic: str
@@ -33,7 +34,7 @@ class Partition:
 
 
 class Reason(Enum):
-    """Why a partition forbids the restart of a broker that has a copy of it."""
+    """Why a partition blocks the restart of a broker that holds one of its replicas."""
 
     AT_LIMIT = "has no in-sync replica to spare"
     BELOW_LIMIT = "is already below min.insync.replicas"
@@ -43,7 +44,9 @@ class Reason(Enum):
 
 @dataclass(frozen=True)
 class Blocked:
-    """A partition that would have fewer than ``min_isr`` in-sync replicas."""
+    """A partition that blocks a restart, as it would have fewer than ``min_isr`` in-sync
+    replicas.
+    """
 
     partition: Partition
     min_isr: int
@@ -63,24 +66,24 @@ class Blocked:
 
 
 def blocked(partitions: Iterable[Partition], broker: int, default_min_isr: int) -> list[Blocked]:
-    """Partitions that would fall (further) below their min.insync.replicas without *broker*.
+    """Return the partitions that would fall (further) below min.insync.replicas without *broker*.
 
-    A broker that is not in a partition's in-sync replicas takes nothing from it. Sorted so that
-    those that will never pass come first.
+    Only partitions with the broker in their ISR count. Those for which waiting cannot help come
+    first.
 
-    :param default_min_isr: what is declared for the brokers. Some may run with it already while the
-        one that was asked does not, so both are kept.
+    :param default_min_isr: the brokers' declared default. Some brokers may already run with it
+        while the queried one does not, so the higher of both applies.
     """
-    found = []
+    blocking = []
     for partition in partitions:
         min_isr = _min_isr(partition, default_min_isr)
         # A min.insync.replicas of 0 does not exist, but an offline partition always is a loss.
         needed = max(min_isr, 1)
         if broker not in partition.isr or len(partition.isr) - 1 >= needed:
             continue
-        found.append(Blocked(partition, min_isr, _reason(partition, needed)))
+        blocking.append(Blocked(partition, min_isr, _reason(partition, needed)))
     return sorted(
-        found, key=lambda item: (item.may_pass, item.partition.topic, item.partition.number)
+        blocking, key=lambda item: (item.may_pass, item.partition.topic, item.partition.number)
     )
 
 
@@ -91,12 +94,14 @@ def _min_isr(partition: Partition, default: int) -> int:
 
 
 def is_never_safe(partition: Partition, default_min_isr: int) -> bool:
-    """Whether it has too few replicas to spare one, even when all of them are in sync."""
+    """Return whether stopping one replica violates min.insync.replicas even when all are
+    in sync.
+    """
     return len(set(partition.replicas)) <= max(_min_isr(partition, default_min_isr), 1)
 
 
 def all_serve(partitions: Iterable[Partition], default_min_isr: int) -> bool:
-    """Whether each partition can be read and written."""
+    """Return whether every partition has a leader and meets its min.insync.replicas."""
     return all(
         item.leader is not None and len(item.isr) >= _min_isr(item, default_min_isr)
         for item in partitions
@@ -112,7 +117,9 @@ def _reason(partition: Partition, needed: int) -> Reason:
 
 
 def refusal(found: Sequence[Blocked], broker: str) -> str:
-    """The message for the operator: which partitions, at most ten of them, and what to do."""
+    """Return the error message that lists up to ten partitions blocking a restart, and
+    the fixes.
+    """
     count = len(found)
     lines = [
         f"{broker}: not restarted, as {count} partition{'s' if count != 1 else ''} would be below "
@@ -137,38 +144,42 @@ def refusal(found: Sequence[Blocked], broker: str) -> str:
 
 
 def later(seen: Mapping[str, Service], complete: bool = True) -> set[str]:
-    """Brokers that start when the others serve: those without data, if any has some.
+    """Return the stopped brokers without data, which may start only once the others serve.
 
-    After a loss of power, ZooKeeper still counts every broker as in sync. One that starts beside
-    the others with an empty folder, because its volume is not mounted, may become leader again,
-    and its followers then throw away what they have.
+    In a new cluster, where all are empty, none has to wait.
 
-    :param complete: none is left out, which might have data while the others have none.
+    After a power loss, ZooKeeper still counts every broker as in sync. A broker that starts
+    together with the others while its directory is empty (an unmounted volume, say) may become
+    leader again, and its followers then truncate their logs.
+
+    :param complete: all brokers are in *seen*. One that is left out might be the only one with
+        data.
     """
     empty = {name for name, item in seen.items() if not (item.has_data or item.running)}
     return set() if complete and len(empty) == len(seen) else empty
 
 
 def counted_on(partitions: Iterable[Partition], broker: int) -> list[Partition]:
-    """Partitions that count the broker as in sync, those that have no other first.
+    """Return the partitions that count the broker as in sync, smallest ISR first.
 
-    Controllers empty the in-sync replicas of an offline partition, and make the one that led it
-    last its leader as soon as that comes back. Which one that is they do not tell.
+    With an empty ISR, every replica counts: KRaft empties the ISR of an offline partition and
+    re-elects its last leader as soon as that returns, but does not report which replica that is.
     """
     found = [item for item in partitions if broker in (item.isr or item.replicas)]
     return sorted(found, key=lambda item: (len(item.isr), item.topic, item.number))
 
 
 def lost(found: Sequence[Partition], broker: str, has_quorum: bool = False) -> str:
-    """The message for an empty broker that alone was in sync in the partitions *found*.
+    """Return the error message for an empty broker that was the only in-sync replica of *found*.
 
-    :param has_quorum: Kafka starts with an empty folder only when a run has formatted it.
+    :param has_quorum: the cluster uses KRaft, where an empty broker starts only after a run has
+        formatted its storage.
     """
     alone, give_up = "it was the only", "run sudo systemctl start kafka on that host"
-    mend = "mount its volume or restore the folder"
+    fix = "mount its volume or restore the folder"
     if has_quorum:
         alone = "it may have been the only"
-        mend = f"start all other brokers first; if they are already running, {mend}"
+        fix = f"start all other brokers first; if they are already running, {fix}"
         give_up = (
             "on another broker, run sudo kafka-cli leader-election --election-type unclean --topic "
             "NAME --partition NUMBER for each partition, or sudo kafka-cli topics --delete --topic "
@@ -176,20 +187,22 @@ def lost(found: Sequence[Partition], broker: str, has_quorum: bool = False) -> s
         )
     return (
         f"{broker}: not started, as its data folder is empty, and {alone} in-sync replica of "
-        f"{few(found)}: starting it would truncate all other replicas, so {mend}, and run again. "
+        f"{few(found)}: starting it would truncate all other replicas, so {fix}, and run again. "
         f"To accept the loss of those records: {give_up}, and run again."
     )
 
 
 def kept(topic: str, size: int, settings: Mapping[str, str | None]) -> str:
-    """How much of a disk a topic takes, and until when."""
+    """Return a phrase with a topic's size on disk and its retention."""
     days = int(settings.get("retention.ms") or 0) / 86_400_000
-    most = int(settings.get("retention.bytes") or 0)
-    said = []
+    max_bytes = int(settings.get("retention.bytes") or 0)
+    retention = []
     if settings and "delete" not in (settings.get("cleanup.policy") or ""):
-        said.append("compacted")
+        retention.append("compacted")
     elif settings:
-        said.append(f"retention {days:.3g} days" if days > 0 else "no time-based retention")
-        said += [f"and at most {most / (1 << 30):.3g} GiB per partition"] * (most > 0)
-    about = f" ({' '.join(said)})" if said else ""
+        retention.append(f"retention {days:.3g} days" if days > 0 else "no time-based retention")
+        retention += [f"and at most {max_bytes / (1 << 30):.3g} GiB per partition"] * (
+            max_bytes > 0
+        )
+    about = f" ({' '.join(retention)})" if retention else ""
     return f"{size / (1 << 30):.3g} GiB of {topic}{about}"

@@ -1,5 +1,4 @@
-"""A company's provider of logins (OpenID Connect): how it is declared, and what a broker is told of
-it. Pure."""
+"""Settings of an OIDC identity provider, and the broker properties derived from them. Pure."""
 
 from __future__ import annotations
 
@@ -16,7 +15,7 @@ from strongbox.roles.tls import application_proof as proofs
 
 MECHANISM = "OAUTHBEARER"
 _KAFKA = "org.apache.kafka.common.security.oauthbearer"
-# Without blanks, quotes and commas, nor what systemd would take for something of its own.
+# No spaces, quotes or commas, and no characters that systemd would expand.
 _URL = re.compile(r"https://[A-Za-z0-9.-]+(:\d{1,5})?(/[A-Za-z0-9._~/:=&?-]*)?")
 _WORD = re.compile(r"[A-Za-z0-9._~/:@+-]{1,200}")
 
@@ -31,7 +30,7 @@ def _url(value: str) -> str:
 
 
 def _issuer(value: str) -> str:
-    """Brokers only compare it, and AD FS's begins with http://."""
+    """Validate an issuer URL. http:// is allowed, as AD FS uses it and brokers only compare it."""
     _url(f"https://{value.removeprefix('http://')}" if value.startswith("http://") else value)
     return value
 
@@ -51,7 +50,7 @@ def _words(value: str) -> str:
 
 def _domains(values: tuple[str, ...]) -> tuple[str, ...]:
     for value in values:
-        # Nobody must be NAME@operators, NAME@cluster or NAME@metrics.
+        # The dot keeps users from becoming NAME@operators, NAME@cluster or NAME@metrics.
         if "." not in value or not HOSTNAME.fullmatch(value):
             raise ValueError(
                 f"{value[:80]!r} is not an e-mail domain: write the part after the '@' in lower "
@@ -127,11 +126,13 @@ class Provider(Settings):
         return self
 
     def __hash__(self) -> int:
-        return hash((self.issuer, self.audience))  # the proof is a dictionary
+        return hash((self.issuer, self.audience))  # application_proof is not hashable
 
     @property
     def proof(self) -> proofs.Proof:
-        """By which brokers know an application's token."""
+        """The claims that mark a token as an application's: as declared, or the
+        provider's default.
+        """
         return self.application_proof or proofs.documented(self.issuer, self.claim)
 
     @property
@@ -140,26 +141,28 @@ class Provider(Settings):
         return "" if self.audience else self.scope
 
     def of_broker(self, authorities: Sequence[x509.Certificate]) -> Mapping[str, str]:
-        """A broker's settings for tokens, by their names without listener and mechanism.
+        """Return the broker's OAUTHBEARER properties, without the listener and mechanism prefix.
 
-        :param authorities: those in its file.
+        :param authorities: the CA certificates from the provider's ``ca_file``.
         """
-        # Kafka minds no blanks where PEM has line breaks.
+        # Kafka accepts spaces in place of PEM's line breaks.
         pem = " ".join(
             item.public_bytes(Encoding.PEM).decode().replace("\n", " ").strip()
             for item in authorities
         )
-        trusts = f' ssl.truststore.type="PEM" ssl.truststore.certificates="{pem}"' if pem else ""
-        own = "sasl.oauthbearer."
+        truststore_options = (
+            f' ssl.truststore.type="PEM" ssl.truststore.certificates="{pem}"' if pem else ""
+        )
+        prefix = "sasl.oauthbearer."
         # Without an audience, TokenNames.java requires the scopes.
         audience = "expected.audience" if self.audience else "allow.unverified.audience"
         return {
-            "sasl.jaas.config": f"{_KAFKA}.OAuthBearerLoginModule required{trusts};",
+            "sasl.jaas.config": f"{_KAFKA}.OAuthBearerLoginModule required{truststore_options};",
             "sasl.server.callback.handler.class": "strongbox.Tokens",
             "sasl.login.callback.handler.class": "strongbox.Tokens$NoLogin",
-            f"{own}jwks.endpoint.url": self.keys,
-            f"{own}expected.issuer": self.issuer,
-            f"{own}{audience}": self.audience or "true",
-            f"{own}sub.claim.name": self.claim,
-            f"{own}clock.skew.seconds": "30",
+            f"{prefix}jwks.endpoint.url": self.keys,
+            f"{prefix}expected.issuer": self.issuer,
+            f"{prefix}{audience}": self.audience or "true",
+            f"{prefix}sub.claim.name": self.claim,
+            f"{prefix}clock.skew.seconds": "30",
         }

@@ -1,4 +1,4 @@
-"""Validation of kafka_rack."""
+"""Validates the kafka_rack setting."""
 
 from __future__ import annotations
 
@@ -18,7 +18,7 @@ def check_rack(value: str) -> str:
 
 
 def missing_racks(racks: Mapping[str, str]) -> list[str]:
-    """Return the problem if some of these brokers have no rack.
+    """Return a message that names the brokers without a rack; an empty list if all have one.
 
     :param racks: by host; an empty string for none.
     """

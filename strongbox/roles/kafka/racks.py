@@ -26,38 +26,40 @@ RACKS = Check(
 
 
 def judge(told: Told, declared: Mapping[int, str]) -> Judgement:
-    """Evaluate the placement by the racks that the brokers report.
+    """Check that every broker has a rack and that replicas are spread over the reported racks.
 
-    :param declared: the rack of each broker, which stands in for those that are down.
+    :param declared: the declared rack of each broker, used for those that are down.
     """
     if told.partitions is None:
         raise CouldNotLook(f"no broker could report the partitions: {told.problem}")
-    racks, wrong = {**declared, **told.racks}, []
+    racks, findings = {**declared, **told.racks}, []
     labels = sorted({*racks.values()} - {""})
     if without := sorted(broker for broker, rack in racks.items() if not rack):
-        wrong.append(
+        findings.append(
             f"the brokers with these IDs run without a rack: {few(without)}: set kafka_rack for "
             "them, and run deploys/site.py"
         )
-    if gone := sorted({broker for it in told.partitions for broker in it.replicas} - racks.keys()):
-        wrong.append(
+    if lost := sorted({broker for it in told.partitions for broker in it.replicas} - racks.keys()):
+        findings.append(
             "the brokers with these IDs hold replicas, but are neither running nor in the "
-            f"inventory: {few(gone)}: put them back into the inventory, then start them or run "
+            f"inventory: {few(lost)}: put them back into the inventory, then start them or run "
             "deploys/move_partitions.py --data move_off=HOST"
         )
     if sharing := sharing_racks(told.partitions, racks):
         first = "" if len(labels) > 1 else "run the brokers in at least two racks, then "
-        wrong.append(
+        findings.append(
             f"replicas share a rack in {counted(len(sharing), 'partition')} ({few(sharing)}): "
             f"{first}run deploys/move_partitions.py"
         )
     count = len(told.partitions)
     text = f"{counted(count, 'partition')} on {counted(len(told.racks), 'broker')}"
     where = f"in the racks {few(labels)}" if labels else "without racks"
-    return Judgement(wrong, Observed(len(told.racks), f"{text}, {where}"))
+    return Judgement(findings, Observed(len(told.racks), f"{text}, {where}"))
 
 
 class Racks(Part):
+    """Adds the rack placement check to the first broker, if any broker has a rack."""
+
     checks = (RACKS,)
 
     @property

@@ -1,10 +1,10 @@
-"""Tells how much a broker that is down would copy from the others, and how much room it has.
+"""Estimates how much data a stopped broker must replicate, and reports its free disk space.
 
 Runs on that broker's host: ``python3 -I -c THIS QUESTION FOLDER…``, see `roles.common.programs`.
-The question is that of `roles.common.brokers`. Prints one line of JSON: ``free`` bytes of all its
-disks, and in ``topics`` those of partitions that it lacks; or ``problem``, when no broker could
-tell. How much comes of a partition that is there does not show in its size: each broker begins,
-cleans and deletes segments at its own times.
+QUESTION is as for `roles.common.brokers`. Prints one line of JSON: ``free``, the free bytes of all
+its disks, and ``topics``, the bytes per topic of the partitions that it lacks; or ``problem``, if
+no broker answered. Partitions that it still has are not counted: sizes do not show how far they
+lag, as each broker rolls, compacts and deletes segments at its own times.
 """
 
 from __future__ import annotations
@@ -23,20 +23,20 @@ Partition = tuple[str, int]
 
 
 def at_leaders(question: dict[str, Any]) -> dict[Partition, int]:
-    """Bytes of each partition that the broker has a copy of."""
-    known, broker = first_answer(question, cluster), question["broker"]
+    """Return the size in bytes, on its leader, of each partition assigned to this broker."""
+    cluster_metadata, broker = first_answer(question, cluster), question["broker"]
     leaders = {
         (item.topic, item.number): item.leader
-        for item in known.partitions
-        if broker in item.replicas and item.leader in known.brokers.keys() - {broker}
+        for item in cluster_metadata.partitions
+        if broker in item.replicas and item.leader in cluster_metadata.brokers.keys() - {broker}
     }
-    found, talk = {}, identified(question)
+    sizes, connect = {}, identified(question)
     for leader in {*leaders.values()}:
-        with talk(known.brokers[leader]) as ask:
+        with connect(cluster_metadata.brokers[leader]) as ask:
             for folder in folders(ask(describe_log_dirs(old=True)), old=True):
-                there = folder.partitions.items()
-                found.update({item: size for item, size in there if leaders.get(item) == leader})
-    return found
+                on_disk = folder.partitions.items()
+                sizes.update({item: size for item, size in on_disk if leaders.get(item) == leader})
+    return sizes
 
 
 def main(question: dict[str, Any], *paths: str) -> None:

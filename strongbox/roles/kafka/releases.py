@@ -1,4 +1,4 @@
-"""What differs between releases of Kafka, and which of them an archive has. Pure."""
+"""Describes the supported Kafka releases, and detects which one an archive contains. Pure."""
 
 from __future__ import annotations
 
@@ -15,10 +15,11 @@ from strongbox.roles.kafka.tools import TOOLS, TOOLS_4, Tool
 
 @dataclass(frozen=True)
 class Release:
-    """
-    :param zookeeper: whether it comes with ZooKeeper and can use it; otherwise controllers do that.
-    :param log4j: number of the one that it logs with.
-    :param tools: what its `kafka-cli` can run.
+    """A supported Kafka release, with the features in which releases differ.
+
+    :param zookeeper: whether it includes and supports ZooKeeper; otherwise it needs KRaft.
+    :param log4j: the major version of Log4j that it uses.
+    :param tools: the tools that its `kafka-cli` offers.
     """
 
     name: str
@@ -27,9 +28,9 @@ class Release:
     tools: Sequence[Tool] = field(repr=False, compare=False)
 
     def config_problems(self, config: Mapping[str, str], of: str = "broker") -> list[str]:
-        """What its brokers would ignore of a `kafka_config`, or not start with; one line each.
+        """Return one message per property in *config* that this release would ignore or reject.
 
-        :param of: or refuse for a ``topic``.
+        :param of: ``broker`` or ``topic``: the kind of properties.
         """
         found = (kafka_configs.problem(of, *item, release=self.name) for item in config.items())
         return list(filter(None, found))
@@ -38,26 +39,31 @@ class Release:
 KAFKA_3 = Release(kafka_configs.RELEASES[0], True, 1, TOOLS)
 KAFKA_4 = Release(kafka_configs.RELEASES[1], False, 2, TOOLS_4)
 KNOWN = (KAFKA_3, KAFKA_4)
-MIGRATES = "3.9.2"  # the first whose way from ZooKeeper to controllers is known to be safe
+MIGRATES = "3.9.2"  # the first release whose migration from ZooKeeper to KRaft is known to be safe
 
-# Of names that are not Apache's only those of Kafka 4 count: any name may be that of a 3.9.
+# File names that do not follow Apache's pattern count only for Kafka 4: a 3.9 may have any name.
 _VERSION = re.compile(r"/kafka(?:_2\.\d+-|[-_](?=4\.))(\d+\.\d+)\.[^/]*\.(jar|tgz|tar\.gz)")
 
 
 def tells(archive: Archive) -> bool:
-    """Whether its release is known, and not only guessed."""
+    """Return whether the archive's contents or name show its Kafka release, so that it is
+    no guess.
+    """
     return bool(archive.names or _VERSION.search(archive.source))
 
 
 def older_than_migrates(archive: Archive) -> str:
-    """The release in an archive if that is older; empty where only hosts can read it."""
+    """Return the archive's Kafka version if it is too old for the migration to KRaft; else empty.
+
+    The result is also empty for an archive that only hosts can read.
+    """
     found = filter(None, map(re.compile(r"/kafka-clients-([\d.]+\d)").search, archive.names))
     version = next((item[1] for item in found), MIGRATES)
     return version if _numbers(version) < _numbers(MIGRATES) else ""
 
 
 def faults(archive: Archive) -> list[str]:
-    """What is known to be open in an archive's Kafka, as far as names tell which it is."""
+    """Return the unfixed CVEs of the archive's Kafka, if its file names show the version."""
     names = " ".join([archive.source, *archive.names])
     found = re.search(r"\bkafka_2\.\d+-(\d+\.\d+\.\d+)\.", names)
     return opened("kafka", found[1]) if found else []
@@ -68,9 +74,9 @@ def _numbers(version: str) -> list[int]:
 
 
 def release_of(archive: Archive) -> Release:
-    """The release in an archive, by its jars, or by its name where only hosts can read it.
+    """Return an archive's Kafka release, from its jars or, if only hosts can read it, its name.
 
-    :raises ArchiveError: when it is not known here.
+    :raises ArchiveError: if the release is not supported.
     """
     if archive.outdated or any("/libs/zookeeper-" in name for name in archive.names):
         return KAFKA_3

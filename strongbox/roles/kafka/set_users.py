@@ -1,14 +1,14 @@
-"""Tells which passwords of users are not in force as declared, and sets them.
+"""Finds the SCRAM passwords that differ from the declared ones, and sets them.
 
 Runs on a broker, as root: ``python3 -I -c THIS QUESTION look|set``, see `roles.common.programs`.
-The question is JSON, see `roles.kafka.commands.users_question`. The passwords come on stdin, in
-JSON too, by user and mechanism.
+QUESTION is JSON, see `roles.kafka.commands.users_question`. The passwords come on stdin as JSON, by
+user and mechanism.
 
-Prints one line of JSON: ``due`` has each user's mechanism whose password is not in force, and
-``gone`` each that is to be removed; or ``problem``, when the broker could not tell. With ``set`` it
-prints nothing, and succeeds once all is in force.
+With ``look`` it prints one line of JSON: ``due`` lists the user and mechanism of each password to
+set, and ``gone`` of each to remove; or ``problem``, if the broker could not be queried. With
+``set`` it prints nothing, and succeeds once all changes have taken effect.
 
-No broker tells a password, or what it was made into: only a login shows whether it is in force.
+Brokers reveal neither a password nor its hash, so only a login shows whether a password is set.
 """
 
 from __future__ import annotations
@@ -32,22 +32,23 @@ from strongbox.roles.common.peer import context, conversation, trust
 from strongbox.roles.common.scram import REFUSED, log_in_as, salted
 
 _SETTLES_S, _PAUSE_S = 60.0, 0.2
-_ITERATIONS = 16384  # the most that Kafka takes
+_ITERATIONS = 16384  # Kafka's maximum
 _NO_SUCH_MECHANISM = 33
 _NOT_CONTROLLER = 41
 Passwords = dict[Slot, str]
 
 
 def logs_in(question: dict[str, Any], slot: Slot, password: str) -> bool:
-    """Whether this broker lets that user in.
+    """Return whether this broker accepts the password for a user and SCRAM mechanism.
 
-    :raises OSError: when it cannot be asked.
+    :raises OSError: if the broker cannot be reached.
     """
     name, mechanism = slot
-    using = context(*question["shown"])
-    # Nobody but this broker itself is told anything, whoever signed its certificate.
-    trust(using, *question["shown"])
-    with conversation(question["host"], question["login"], using, PATIENCE_S) as ask:
+    tls = context(*question["shown"])
+    # Trust only the broker's own keystore, so that no other server gets the login, whichever CA
+    # signed the certificate.
+    trust(tls, *question["shown"])
+    with conversation(question["host"], question["login"], tls, PATIENCE_S) as ask:
         try:
             log_in_as(ask, name, mechanism, password)
         except FrameError as error:
@@ -66,46 +67,51 @@ def logs_in(question: dict[str, Any], slot: Slot, password: str) -> bool:
 
 
 def look(question: dict[str, Any], wanted: Passwords) -> tuple[list[Slot], list[Slot]]:
-    """Which are not in force, and which are to go.
+    """Return the SCRAM credentials to set and those to remove, as (user, mechanism) pairs.
 
-    :raises OSError, FrameError: when the broker cannot tell.
+    :raises OSError, FrameError: if the broker cannot be queried.
     """
     with identified(question)(question["servers"][0]) as ask:
-        there = users(ask)
-    due = [
+        existing = users(ask)
+    to_set = [
         slot
         for slot, password in wanted.items()
-        # A login that fails is logged, so who is not there does not try.
-        if slot not in there or not logs_in(question, slot, password)
+        # Failed logins are logged, so credentials that do not exist are not tried.
+        if slot not in existing or not logs_in(question, slot, password)
     ]
-    ours = {name for name, _ in wanted}
-    gone = [
-        slot for slot in sorted(there - wanted.keys()) if question["complete"] or slot[0] in ours
+    declared_users = {name for name, _ in wanted}
+    to_remove = [
+        slot
+        for slot in sorted(existing - wanted.keys())
+        if question["complete"] or slot[0] in declared_users
     ]
-    return due, gone
+    return to_set, to_remove
 
 
 def alter(question: dict[str, Any], gone: Sequence[Slot], new: Mapping[Slot, Salted]) -> None:
-    """Has the active controller change users; the other brokers say that they are none.
+    """Remove and set SCRAM credentials, trying each broker until the active controller accepts.
 
-    :raises OSError, FrameError: when it refuses, or nobody is the controller for a while.
+    :raises OSError, FrameError: if the controller refuses, or none is found in time.
     """
-    ends = time.monotonic() + _SETTLES_S
+    deadline = time.monotonic() + _SETTLES_S
     while True:
         for server in question["servers"]:
             try:
                 with identified(question)(server) as ask:
                     return alter_users(ask, gone, new)
             except (OSError, FrameError) as error:
-                is_other = isinstance(error, OSError) or error.code == _NOT_CONTROLLER
-                if not is_other or time.monotonic() > ends:
+                is_retriable = isinstance(error, OSError) or error.code == _NOT_CONTROLLER
+                if not is_retriable or time.monotonic() > deadline:
                     raise
         time.sleep(_PAUSE_S)
 
 
 def apart(slots: Iterable[Slot]) -> list[list[Slot]]:
-    """In as few parts as can be that have each user once, as controllers take no more at a time.
-    Each user's stay in order, so that no password goes before there is another."""
+    """Split credentials into the fewest batches in which no user occurs twice, as Kafka requires.
+
+    Each user's credentials keep their order, so that no password is removed before its replacement
+    is set.
+    """
     parts: list[dict[str, Slot]] = []
     for slot in slots:
         part = next((part for part in parts if slot[0] not in part), None)
@@ -116,21 +122,21 @@ def apart(slots: Iterable[Slot]) -> list[list[Slot]]:
 
 
 def change(question: dict[str, Any], wanted: Passwords) -> None:
-    """Sets what is due and waits until it is in force here.
+    """Set and remove SCRAM credentials as declared, and wait until this broker reflects that.
 
-    :raises OSError, FrameError: when the broker refuses.
+    :raises OSError, FrameError: if the broker refuses.
     """
-    due, gone = look(question, wanted)
+    to_set, to_remove = look(question, wanted)
     new = {}
-    for slot in due:
+    for slot in to_set:
         salt = secrets.token_bytes(32)
         new[slot] = Salted(_ITERATIONS, salt, salted(slot[1], wanted[slot], salt, _ITERATIONS))
-    for part in apart([*new, *gone]):
+    for part in apart([*new, *to_remove]):
         changed = {slot: new[slot] for slot in part if slot in new}
         alter(question, [slot for slot in part if slot not in new], changed)
-    ends = time.monotonic() + _SETTLES_S
+    deadline = time.monotonic() + _SETTLES_S
     while any(look(question, wanted)):
-        if time.monotonic() > ends:
+        if time.monotonic() > deadline:
             raise FrameError(
                 f"the broker accepted the change, but it had not taken effect after {_SETTLES_S:g} "
                 "s: check the broker's server.log, then run again"
@@ -139,22 +145,22 @@ def change(question: dict[str, Any], wanted: Passwords) -> None:
 
 
 def main(question: dict[str, Any], step: str) -> None:
-    wanted = {
+    desired = {
         (name, mechanism): password
         for name, slots in json.load(sys.stdin).items()
         for mechanism, password in slots.items()
     }
     try:
         if step == "set":
-            change(question, wanted)
+            change(question, desired)
         else:
-            due, gone = look(question, wanted)
+            due, gone = look(question, desired)
             print(json.dumps({"due": due, "gone": gone}))
     except (OSError, FrameError) as error:
-        why = getattr(error, "strerror", None) or error
+        reason = getattr(error, "strerror", None) or error
         if step == "set":
-            sys.exit(f"the SCRAM passwords were not set: {why}")
-        print(json.dumps({"problem": str(why)}))
+            sys.exit(f"the SCRAM passwords were not set: {reason}")
+        print(json.dumps({"problem": str(reason)}))
 
 
 if __name__ == "__main__":

@@ -1,4 +1,4 @@
-"""Settings of a broker, and what cannot work across the cluster."""
+"""The settings of a broker, and their validation across the cluster."""
 
 from __future__ import annotations
 
@@ -35,7 +35,7 @@ from strongbox.roles.tls import application_proof
 PROTOCOLS = ("TLSv1.3", "TLSv1.2")
 
 _LEAST_HEAP_MIB = 256
-# Of other listeners, and of a broker's other stores.
+# Names of built-in listeners, and of a broker's other keystores.
 _RESERVED = ("INTERNAL", "CLIENT", "CONTROLLER", "ZOOKEEPER", "PLAINTEXT")
 
 # Checked in this order; a key that the role renders itself is refused even if it would agree.
@@ -88,20 +88,20 @@ def _protocols(values: tuple[str, ...]) -> tuple[str, ...]:
         raise ValueError(
             "must include TLSv1.3: list both versions if some clients support only TLSv1.2"
         )
-    # The strongest first, however it was written.
+    # The newest version first, whatever the declared order.
     return tuple(protocol for protocol in PROTOCOLS if protocol in values)
 
 
 def checked(values: dict[str, str]) -> dict[str, str]:
-    """
-    :param values: settings of a broker.
-    :raises ValueError: for what is declared otherwise, or what Kafka would not take.
+    """Validate the broker properties in kafka_config, and return them unchanged.
+
+    :raises ValueError: for a property that strongbox manages, or that Kafka would reject.
     """
     for key, value in values.items():
         kafka_configs.refuse(key, _CONFIG_REFUSED)
-        # Which release it is for, only the archive tells.
-        if found := kafka_configs.problem("broker", key, value):
-            raise ValueError(found)
+        # The Kafka release is not known here: only the archive shows it.
+        if problem := kafka_configs.problem("broker", key, value):
+            raise ValueError(problem)
         kafka_configs.check_text(key, value)
     return values
 
@@ -139,7 +139,7 @@ def _advertised(value: str) -> str:
 
 
 class AddedListener(Settings):
-    """A port for applications beside CLIENT."""
+    """The settings of an additional client listener in kafka_listeners."""
 
     port: Port = Field(description="Port of the listener on every broker.")
     auth: Annotated[
@@ -189,7 +189,9 @@ class AddedListener(Settings):
     @model_validator(mode="before")
     @classmethod
     def _described(cls, data: Any) -> Any:
-        """An application without a certificate is told by its tokens."""
+        """On an OIDC listener, read an application given without a dictionary as its
+        claim value.
+        """
         if not isinstance(data, dict) or data.get("auth") != "oidc":
             return data
         names = data.get("applications")
@@ -212,8 +214,10 @@ class AddedListener(Settings):
                 f"{both[0]} is a domain in 'people' and also a name in 'applications': rename the "
                 "application"
             )
-        for name, item in self.applications.items():
-            if bool(item.value) != (self.auth == "oidc") or bool(item.subject) == bool(item.value):
+        for name, application in self.applications.items():
+            if bool(application.value) != (self.auth == "oidc") or bool(
+                application.subject
+            ) == bool(application.value):
                 what = "its token's claim" if self.auth == "oidc" else "its certificate's subject"
                 key = "value" if self.auth == "oidc" else "subject"
                 raise ValueError(
@@ -234,10 +238,10 @@ class AddedListener(Settings):
             )
         check_names(self.applications, "applications")
         owners: dict[str, str] = {}
-        for name, item in self.applications.items():
-            for subject in item.shown:
+        for name, application in self.applications.items():
+            for subject in application.shown:
                 if (owner := owners.setdefault(subject, name)) != name:
-                    what = "the subject " if item.subject else ""
+                    what = "the subject " if application.subject else ""
                     raise ValueError(
                         f"{owner} and {name} both have {what}{subject}, which can map to only one "
                         "principal: remove it from one of them"
@@ -247,17 +251,17 @@ class AddedListener(Settings):
 
 @dataclass(frozen=True)
 class Entrance:
-    """A listener for applications, as one broker has it.
+    """A client listener, with its settings resolved for one broker.
 
-    :param certificate: whether they have to show one.
-    :param login: whether they log in, with a password.
-    :param advertised_name: under which applications reach it, if that is not the host's.
-    :param names: more for its certificate.
-    :param issuers: file with the authorities outside whose certificates it takes, in place of the
-        cluster's own.
-    :param provider: whose tokens it takes, in place of certificates and passwords.
-    :param people: domains of the people who come in with such tokens.
-    :param applications: who comes in with those certificates or tokens.
+    :param certificate: whether clients must present a certificate (mTLS).
+    :param login: whether clients log in with a SCRAM password.
+    :param advertised_name: the host name that clients use; empty for the broker's own.
+    :param names: additional SANs for the listener's certificate.
+    :param issuers: the file of external CAs that it trusts in place of the cluster's own.
+    :param provider: the OIDC provider whose tokens it accepts, in place of certificates and
+        passwords.
+    :param people: the e-mail domains of users who may log in with these tokens.
+    :param applications: the principals for these external certificates or tokens.
     :param hybrid: it accepts only hybrid key exchange.
     """
 
@@ -276,12 +280,15 @@ class Entrance:
 
     @property
     def store(self) -> str:
-        """Name of its key and truststore. Another one when it begins to trust authorities outside,
-        so that no broker ever reads those beside its former rules of who is who."""
+        """The name of the listener's keystore and truststore.
+
+        The name changes when the listener begins to trust external CAs, so that no broker ever
+        combines those CAs with its previous principal mapping rules.
+        """
         return f"{self.name.lower()}{'-outside' if self.issuers else ''}"
 
     def reached(self, hostname: str) -> str:
-        """``host:port`` for applications."""
+        """Return the ``host:port`` that the listener advertises to clients."""
         return f"{self.advertised_name or hostname}:{self.advertised_port}"
 
 
@@ -418,6 +425,9 @@ class KafkaSettings(ServiceSettings):
 
     @model_validator(mode="after")
     def _agree(self) -> Self:
+        """Validate the settings against each other: ports, listeners, kafka_joins, users,
+        replication.
+        """
         if self.internal_port == self.client_port:
             raise ValueError(
                 "kafka_internal_port and kafka_client_port must differ: give each listener its "
@@ -471,15 +481,15 @@ class KafkaSettings(ServiceSettings):
                 "kafka_users: no listener accepts SCRAM logins: declare a listener with auth "
                 "'scram' or 'certificate+scram' in kafka_listeners"
             )
-        factor, least = self.default_replication_factor, self.min_insync_replicas
-        if least >= factor and not self.allow_unsafe_restart:
+        factor, min_isr = self.default_replication_factor, self.min_insync_replicas
+        if min_isr >= factor and not self.allow_unsafe_restart:
             raise ValueError(
-                f"kafka_min_insync_replicas ({least}) must be less than "
+                f"kafka_min_insync_replicas ({min_isr}) must be less than "
                 f"kafka_default_replication_factor ({factor}): otherwise no broker could ever "
                 "restart without refusing writes. Lower the first or raise the second; a cluster "
                 "of one broker needs kafka_allow_unsafe_restart = True"
             )
-        if least == 1 and not self.allow_acks_from_one_copy:
+        if min_isr == 1 and not self.allow_acks_from_one_copy:
             raise ValueError(
                 "kafka_min_insync_replicas = 1 is refused: acknowledged records could be lost with "
                 "one broker; use 2, or set kafka_allow_acks_from_one_replica = True"
@@ -496,44 +506,52 @@ class KafkaSettings(ServiceSettings):
 
     @property
     def extra_properties(self) -> dict[str, str]:
-        """kafka_config and the rack. Moving the rack between the two changes no file."""
+        """The properties from kafka_config, plus broker.rack from kafka_rack.
+
+        Moving the rack from one setting to the other changes no file.
+        """
         return ({"broker.rack": self.rack} if self.rack else {}) | self.config
 
     @property
     def broker_rack(self) -> str:
-        """The rack in force, from either setting; empty if there is none."""
+        """The effective rack, from kafka_config or kafka_rack; empty if there is none."""
         return self.extra_properties.get("broker.rack", "")
 
     @property
     def in_sync(self) -> int:
-        """The `min.insync.replicas` of brokers."""
-        of = self.joins if self.joins and self.with_others else self
-        return of.min_insync_replicas
+        """The brokers' min.insync.replicas: the adopted cluster's value while its brokers
+        remain.
+        """
+        source = self.joins if self.joins and self.with_others else self
+        return source.min_insync_replicas
 
     @property
     def with_others(self) -> bool:
-        """Whether some brokers of its cluster are somebody else's."""
+        """Whether brokers of an adopted cluster (kafka_joins) are still members."""
         return self.joins is not None and self.joins.phase < Takeover.ALONE
 
     @property
     def plain(self) -> Mapping[str, int]:
-        """Ports without TLS by name, which are those of a cluster that it joins."""
+        """The ports of the adopted cluster's plaintext listeners by name, while they are open."""
         return self.joins.listeners if self.joins and self.joins.phase < Takeover.CLOSED else {}
 
     @property
     def between(self) -> str:
-        """The listener that brokers use among themselves."""
+        """The name of the inter-broker listener."""
         return next(iter(self.plain)) if self.with_others else "INTERNAL"
 
     @property
     def asked_port(self) -> int:
-        """Where others ask it about the cluster. While not all brokers have an INTERNAL listener,
-        partitions that others lead seem to be offline there."""
+        """The port on which strongbox queries this broker: that of the inter-broker listener.
+
+        While some brokers lack an INTERNAL listener, their partitions look offline on that
+        listener.
+        """
         return self.plain.get(self.between, self.internal_port)
 
     @property
     def entrances(self) -> tuple[Entrance, ...]:
-        """All listeners for applications, CLIENT first."""
+        """All client listeners, CLIENT first."""
         client = Entrance(
             "CLIENT",
             self.client_port,
@@ -547,23 +565,23 @@ class KafkaSettings(ServiceSettings):
 
     @property
     def with_passwords(self) -> tuple[Entrance, ...]:
-        """Those of the `entrances` where users log in."""
+        """The client listeners that accept SCRAM logins."""
         return tuple(item for item in self.entrances if item.login)
 
     @property
     def outside(self) -> dict[str, Mapping[str, Application]]:
-        """Applications with certificates of authorities outside, or tokens, by listener."""
+        """The applications that use an external CA's certificates or OIDC tokens, by listener."""
         listed = (item for item in self.entrances if item.issuers or item.provider)
         return {item.name: item.applications for item in listed}
 
     @property
     def people(self) -> dict[str, tuple[str, ...]]:
-        """Domains of people who log in with a company's accounts, by listener."""
+        """The e-mail domains of the users who may log in through OIDC, by listener."""
         return {item.name: item.people for item in self.entrances if item.people}
 
     @property
     def domains(self) -> frozenset[str]:
-        """Those of all listeners."""
+        """The e-mail domains of the OIDC users of all listeners."""
         return frozenset(chain(*self.people.values()))
 
     @property
@@ -579,7 +597,7 @@ class KafkaSettings(ServiceSettings):
 
     @property
     def ways_in(self) -> frozenset[tuple[object, ...]]:
-        """What is the same for an application whichever broker it talks to."""
+        """The parts of kafka_listeners that must be equal on all brokers, in a comparable form."""
         return frozenset(
             (
                 name,
@@ -615,20 +633,26 @@ class KafkaSettings(ServiceSettings):
 
 
 def _advertised_twice(hosts: Mapping[str, KafkaSettings]) -> list[str]:
-    """Applications are sent to each broker by itself, and a broker refuses to start with an address
-    that another has."""
+    """Return one message per advertised address that two listeners share.
+
+    Clients must reach each broker individually, and a broker refuses to start with another's
+    address.
+    """
     owner: dict[tuple[str, int], str] = {}
-    found = []
+    messages = []
     for host, settings in hosts.items():
-        for item in settings.entrances:
-            address, here = (item.advertised_name, item.advertised_port), f"{host} ({item.name})"
-            if item.advertised_name and (first := owner.setdefault(address, here)) != here:
-                found.append(
-                    f"{first} and {here} are both advertised as {':'.join(map(str, address))}: "
+        for listener in settings.entrances:
+            address, label = (
+                (listener.advertised_name, listener.advertised_port),
+                f"{host} ({listener.name})",
+            )
+            if listener.advertised_name and (first := owner.setdefault(address, label)) != label:
+                messages.append(
+                    f"{first} and {label} are both advertised as {':'.join(map(str, address))}: "
                     "clients must reach each broker individually, so give each its own name or "
                     "port, for example with {id}"
                 )
-    return found
+    return messages
 
 
 # Brokers that disagree on one of these would treat the same topic or the same user differently.
@@ -650,25 +674,27 @@ _CLUSTER_WIDE = (
 
 
 def problems(hosts: Mapping[str, KafkaSettings]) -> list[str]:
-    """What cannot work across the cluster's *hosts*, one line each."""
-    found = duplicates(hosts, "broker_id")
-    found += [
+    """Return one message per conflict between the brokers' settings."""
+    messages = duplicates(hosts, "broker_id")
+    messages += [
         f"kafka_{field} differs between {who}: set it once for the group brokers"
         for field, who in disagreements(hosts, _CLUSTER_WIDE).items()
     ]
-    found += [
+    messages += [
         f"kafka_listeners differs between {who}: only 'advertised' and 'names' may differ between "
         "brokers"
         for who in disagreements(hosts, ["ways_in"]).values()
     ]
-    found += _advertised_twice(hosts)
+    messages += _advertised_twice(hosts)
     if any(item.rack for item in hosts.values()):
-        found += missing_racks({name: item.broker_rack for name, item in hosts.items()})
+        messages += missing_racks({name: item.broker_rack for name, item in hosts.items()})
     factor = max((item.default_replication_factor for item in hosts.values()), default=0)
-    others = max((len(item.joins.brokers) for item in hosts.values() if item.joins), default=0)
-    if hosts and factor > len(hosts) + others:
-        found.append(
+    old_broker_count = max(
+        (len(item.joins.brokers) for item in hosts.values() if item.joins), default=0
+    )
+    if hosts and factor > len(hosts) + old_broker_count:
+        messages.append(
             f"kafka_default_replication_factor is {factor}, but there are only {len(hosts)} "
             "brokers, so Kafka's internal topics could not be created: add brokers, or lower it"
         )
-    return found
+    return messages

@@ -1,4 +1,4 @@
-"""What `kafka-cli` can run."""
+"""Lists the Kafka command-line tools that `kafka-cli` can run."""
 
 from __future__ import annotations
 
@@ -8,10 +8,10 @@ from dataclasses import dataclass, replace
 
 @dataclass(frozen=True)
 class Tool:
-    """A tool of `kafka-cli`: its Java class, and the options that name servers and settings.
+    """A tool of `kafka-cli`: its Java class, and its options for servers and client configuration.
 
-    ``servers`` is left out when the user names servers, ``config`` when the user names a file with
-    settings; ``after`` is for a tool that wants both behind its own arguments.
+    ``servers`` is omitted if the user names servers, and ``config`` if the user names a
+    configuration file. ``after`` is for a tool that expects both options after its own arguments.
     """
 
     name: str
@@ -24,7 +24,7 @@ class Tool:
 
 _SERVERS, _CONFIG, _KAFKA = "--bootstrap-server", "--command-config", "org.apache.kafka.tools"
 
-#: Those of Kafka 3.9.
+#: The tools of Kafka 3.9.
 TOOLS = [
     Tool("topics", "create, describe, alter and delete topics",
          f"{_KAFKA}.TopicCommand", _SERVERS, _CONFIG),
@@ -65,7 +65,7 @@ TOOLS = [
          "kafka.admin.ZkSecurityMigrator", "--zookeeper.connect"),
 ]  # fmt: skip
 
-#: Those of Kafka 4, which has all in one package, with the same options.
+#: The tools of Kafka 4, which has them all in one package and with the same options.
 TOOLS_4 = [
     replace(
         tool,
@@ -76,7 +76,7 @@ TOOLS_4 = [
     if "zookeeper" not in tool.name
 ]
 
-#: More where controllers take ZooKeeper's place, with either.
+#: Additional tools in KRaft mode, for either release.
 OF_CONTROLLERS = [
     Tool("metadata-quorum", "which controllers there are, who leads, and who is behind",
          f"{_KAFKA}.MetadataQuorumCommand", _SERVERS, _CONFIG),

@@ -1,4 +1,4 @@
-"""Has Kafka itself read what is declared for a running broker, before any file is replaced."""
+"""Has Kafka parse a running broker's new configuration, before any file is replaced."""
 
 from __future__ import annotations
 
@@ -19,8 +19,10 @@ _EXCEPTION = re.compile(r'^(Exception in thread "main" |Caused by: )?([\w.$]+(Ex
 
 
 class Verdict(Fact[str]):
-    """Why a broker does not start with what is declared; empty when it does, or cannot be tried
-    yet."""
+    """The error with which Kafka rejects the declared broker configuration or JVM options.
+
+    It is empty if they are accepted, or if Kafka or Java is not installed yet.
+    """
 
     @override
     def command(self, node: BrokerHost) -> StringCommand:
@@ -31,10 +33,10 @@ class Verdict(Fact[str]):
             f"-Dorg.apache.kafka.automatic.config.providers={PROVIDER}"
         )
         declared = base64.b64encode(properties(node)).decode()
-        # `info` reads a configuration as a broker does, and then looks at its folders.
+        # `info` parses the configuration as a broker does, and then inspects the log directories.
         script = (
             f"cd {folder} && file=$(mktemp) && echo {declared} | "
-            # On a full disk it would miss what it has lost.
+            # On a full disk the file would be truncated, and Kafka would report missing properties.
             'base64 -d >"$file" || { rm "$file"; exit; }; '
             f'said=$(timeout 120 {java} -cp "{software}/libs/*" '
             'kafka.tools.StorageTool info --config "$file" 2>&1); rm "$file"; '
@@ -49,8 +51,8 @@ class Verdict(Fact[str]):
         )  # fmt: skip
 
     def read(self, lines: list[str]) -> str:
-        said = [line for line in lines if not _NOISE.match(line)]
-        return " ".join(_EXCEPTION.sub("", line) for line in said[:2])
+        messages = [line for line in lines if not _NOISE.match(line)]
+        return " ".join(_EXCEPTION.sub("", line) for line in messages[:2])
 
 
 def question(node: BrokerHost) -> Question[str]:

@@ -1,4 +1,4 @@
-"""Users who log in with a password: how they are declared, and where each password comes from."""
+"""Settings of SCRAM users, and reading their passwords from a file or command."""
 
 from __future__ import annotations
 
@@ -11,7 +11,7 @@ from strongbox.roles.common import secret_source
 from strongbox.roles.common.secret_source import Secret, SecretError, command_words
 from strongbox.roles.common.settings import Settings, client_name
 
-# Two, so that a password is replaced while the old one still works.
+# With two mechanisms, a password can be rotated while the old one still works.
 MECHANISMS = {"sha512": "SCRAM-SHA-512", "sha256": "SCRAM-SHA-256"}
 SHORTEST = 12
 
@@ -46,17 +46,19 @@ class User(Settings):
         return self
 
     def source(self, short: str) -> tuple[str | None, tuple[str, ...] | None]:
-        """File and command of that mechanism's password, one of them at most."""
+        """Return the password's file and command for a mechanism; at most one of them is set."""
         return getattr(self, f"{short}_file"), getattr(self, f"{short}_command")
 
     @property
     def mechanisms(self) -> list[str]:
-        """Short names of those that the user has a password for."""
+        """The short names of the SCRAM mechanisms for which the user has a password."""
         return [short for short in MECHANISMS if any(self.source(short))]
 
 
 def check_names(users: Iterable[str], setting: str = "kafka_users") -> None:
-    """:raises ValueError: for a name that could be that of somebody else."""
+    """Raise ValueError for a name that is no valid client name, and so could be another
+    principal.
+    """
     for name in users:
         try:
             client_name(name)
@@ -65,9 +67,11 @@ def check_names(users: Iterable[str], setting: str = "kafka_users") -> None:
 
 
 def password(name: str, user: User, short: str) -> Secret:
-    """
-    :param short: name of the mechanism.
-    :raises SecretError: when there is none, or it is one that not every client can send.
+    """Read a user's password for one SCRAM mechanism from its file or command.
+
+    :param short: the mechanism's short name, such as ``sha512``.
+    :raises SecretError: if the password is missing, too short or not printable ASCII, which not
+        every client can send.
     """
     what = f"kafka_users: password of {name}"
     file, command = user.source(short)
@@ -81,9 +85,9 @@ def password(name: str, user: User, short: str) -> Secret:
 
 
 def passwords(users: Mapping[str, User]) -> dict[str, dict[str, Secret]]:
-    """By user and Kafka's name of the mechanism.
+    """Read all users' passwords, and return them by user and by Kafka's name of the mechanism.
 
-    :raises SecretError:
+    :raises SecretError: if a password is missing or invalid.
     """
     return {
         name: {MECHANISMS[short]: password(name, user, short) for short in user.mechanisms}

@@ -1,0 +1,1 @@
+"""The migration of a cluster from ZooKeeper to KRaft, and its rollback."""

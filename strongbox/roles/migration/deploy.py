@@ -1,4 +1,4 @@
-"""What the way between ZooKeeper and controllers takes beside other configurations."""
+"""Deploy steps of the migration to KRaft and its rollback, other than reconfiguring nodes."""
 
 from __future__ import annotations
 
@@ -16,14 +16,16 @@ from strongbox.roles.migration.settings import MigrateSettings
 
 
 def next_phase(standing: Callable[[], Standing], settings: MigrateSettings) -> Phase:
-    """Where this run brings the cluster; the same for every host."""
+    """Log the migration's status, and return the phase that this run will reach on all hosts."""
 
     def find() -> Phase | str:
-        now = standing()
-        found = goal(now, settings.back, settings.finalise)
-        is_resumed = found is now.phase and unproven(now)
-        logger.info(f"{now.name}: {status(now)}{'. This run finishes it' if is_resumed else ''}")
-        return found
+        current = standing()
+        target = goal(current, settings.back, settings.finalise)
+        is_resumed = target is current.phase and unproven(current)
+        logger.info(
+            f"{current.name}: {status(current)}{'. This run finishes it' if is_resumed else ''}"
+        )
+        return target
 
     return lifecycle.next_phase(find)
 
@@ -31,20 +33,20 @@ def next_phase(standing: Callable[[], Standing], settings: MigrateSettings) -> P
 def copy_anew(
     restart: Callable[[], Commands] | None, ensemble: Ensemble | None, timeout_s: float
 ) -> None:
-    """Called by every host, before ZooKeeper's metadata counts again.
+    """Have the controllers write all metadata to ZooKeeper before a rollback. Call on every host.
 
-    Controllers do not repeat a write there that failed as their session ended, until another of
-    them becomes the active one.
+    Controllers do not retry a write that failed with an expired ZooKeeper session until another
+    controller becomes active.
 
-    :param restart: of the host that has the active controller.
+    :param restart: restarts the active controller; set only on its host.
     """
     if restart and ensemble:
-        seen = host.get_fact(EnsembleState, ask=ensemble.ask_command("look"))
+        observed = host.get_fact(EnsembleState, ask=ensemble.ask_command("look"))
         copied_anew(
             name="ZooKeeper: sync metadata from the controllers",
             restart=restart,
             ensemble=ensemble,
-            before=told(seen).epoch,
+            before=told(observed).epoch,
             timeout_s=timeout_s,
         )
     barrier(
@@ -53,9 +55,11 @@ def copy_anew(
 
 
 def leave(ensemble: Ensemble | None) -> None:
-    """Called by every host, when no controller runs any more.
+    """Remove KRaft's state from ZooKeeper, so that a broker becomes the controller.
 
-    :param ensemble: of the one host that asks ZooKeeper.
+    Call on every host once all controllers are stopped.
+
+    :param ensemble: set only on the host that connects to ZooKeeper.
     """
     if ensemble:
         left_to_brokers(name="ZooKeeper: remove the migration state", ensemble=ensemble)
@@ -65,7 +69,10 @@ def leave(ensemble: Ensemble | None) -> None:
 
 
 def prove(asks: bool, standing: Callable[[], Standing], timeout_s: float) -> None:
-    """Called by every host, at the end of a run."""
+    """Wait until the migration's current phase is complete. Call on every host at the end of a run.
+
+    :param asks: True on the one host that polls the status.
+    """
     if asks:
         proven(
             name="Migration: wait until the phase is complete",

@@ -1,4 +1,4 @@
-"""What hosts and ZooKeeper tell of a migration."""
+"""Reads the state of the migration to KRaft from ZooKeeper."""
 
 from __future__ import annotations
 
@@ -12,10 +12,9 @@ from strongbox.roles.migration.plan import Known
 
 
 class EnsembleState(Fact[Known | str]):
-    """
-    What ZooKeeper has of a migration, or why it does not tell.
+    """The migration state stored in ZooKeeper, or an error message if it could not be read.
 
-    + ask: shell command that prints what ``ask_zookeeper.py`` does for ``look``; it must not hang
+    + ask: the shell command that runs ``ask_zookeeper.py`` with ``look``; it must not hang
     """
 
     @override
@@ -23,5 +22,5 @@ class EnsembleState(Fact[Known | str]):
         return StringCommand(f"{ask} 2>&1; echo {END}")
 
     def read(self, lines: list[str]) -> Known | str:
-        said = lines[-1] if lines else "no answer in time"
-        return Known(**json.loads(said)) if said.startswith("{") else said
+        last_line = lines[-1] if lines else "no answer in time"
+        return Known(**json.loads(last_line)) if last_line.startswith("{") else last_line

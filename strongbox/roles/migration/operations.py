@@ -1,4 +1,4 @@
-"""What a migration changes beside the nodes' own configuration."""
+"""The pyinfra operations that update ZooKeeper and wait for a phase of the migration to KRaft."""
 
 from __future__ import annotations
 
@@ -20,7 +20,9 @@ from strongbox.roles.migration.plan import Known, Standing, unproven
 
 
 def told(seen: Known | str | None) -> Known:
-    """What ZooKeeper has of a migration, or an error with the reason why it does not tell."""
+    """Return the migration state that was read from ZooKeeper, or raise the reason why it
+    was not.
+    """
     if isinstance(seen, str):
         raise refuse(
             f"ZooKeeper does not answer, so nothing was changed here: {seen}; run deploys/site.py "
@@ -31,15 +33,14 @@ def told(seen: Known | str | None) -> Known:
 
 @operation()
 def left_to_brokers(ensemble: Ensemble) -> Commands:
-    """
-    Takes what controllers have left out of ZooKeeper, so that a broker decides again.
+    """Remove the KRaft controllers' state from ZooKeeper, so that a broker becomes the controller.
 
-    + ensemble: as this host reaches it
+    + ensemble: the addresses and credentials with which this host reaches ZooKeeper
     """
-    seen = host.get_fact(EnsembleState, ask=ensemble.ask_command("look"))
-    # A new cluster has no ensemble while the run is planned.
-    if state.is_executing or isinstance(seen, Known):
-        if not told(seen).left:
+    observed = host.get_fact(EnsembleState, ask=ensemble.ask_command("look"))
+    # A new cluster's ZooKeeper is not running yet during planning.
+    if state.is_executing or isinstance(observed, Known):
+        if not told(observed).left:
             host.noop("ZooKeeper has no migration state")
             return
         changing("remove the KRaft migration state from ZooKeeper")
@@ -50,26 +51,26 @@ def left_to_brokers(ensemble: Ensemble) -> Commands:
 def copied_anew(
     restart: Callable[[], Commands], ensemble: Ensemble, before: int, timeout_s: float
 ) -> Commands:
-    """
-    Restarts the active controller. Whichever is it then writes to ZooKeeper all that differs there.
+    """Restart the active controller, so that the next one writes all missing metadata to ZooKeeper.
 
-    + restart: this host's, which is the active one
-    + ensemble: as this host reaches it
-    + before: the epoch in which controllers wrote there when the run was planned
-    + timeout_s: for how long it may take
+    + restart: restarts this host's controller, which is the active one
+    + ensemble: the addresses and credentials with which this host reaches ZooKeeper
+    + before: the controller epoch of the last write to ZooKeeper, as of planning
+    + timeout_s: the total time to wait for the write
     """
     changing("restart the active controller, so that ZooKeeper has all metadata")
     if not state.is_executing:
         yield from restart()
         return
-    ask = ensemble.ask_command("look")
-    # One that had to write a missing topic stumbles over that write until it starts anew.
+    query = ensemble.ask_command("look")
+    # A controller that had to write a missing topic fails on that write until it is restarted
+    # again.
     for _ in range(2):
         yield from restart()
-        ends = time.monotonic() + timeout_s / 2
+        deadline = time.monotonic() + timeout_s / 2
         with waiting_for("the active controller to write its metadata to ZooKeeper"):
-            while time.monotonic() < ends:
-                if told(host.get_fact(EnsembleState, ask=ask)).epoch > before:
+            while time.monotonic() < deadline:
+                if told(host.get_fact(EnsembleState, ask=query)).epoch > before:
                     return
                 gevent.sleep(1)
     raise OperationError(
@@ -80,10 +81,9 @@ def copied_anew(
 
 @operation()
 def proven(standing: Callable[[], Standing], timeout_s: float) -> Commands:
-    """
-    Waits until the phase that the cluster has come to is complete.
+    """Wait until the migration's current phase is complete.
 
-    + standing: looks how far it is
-    + timeout_s: for how long it may take
+    + standing: returns the migration's current status
+    + timeout_s: how long to wait
     """
     yield from complete._inner(problem=lambda: unproven(standing()), timeout_s=timeout_s)

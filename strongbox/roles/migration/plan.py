@@ -1,4 +1,4 @@
-"""How far a cluster is on its way from ZooKeeper to controllers, and what comes next. Pure."""
+"""Determines the current and the next phase of a migration from ZooKeeper to KRaft. Pure."""
 
 from __future__ import annotations
 
@@ -9,7 +9,7 @@ from strongbox.roles.common import plan
 
 
 class Phase(plan.Phase):
-    """Each but the last can be left for the one before."""
+    """A phase of the migration from ZooKeeper to KRaft. All but the last can be rolled back."""
 
     ZOOKEEPER = (
         0,
@@ -25,12 +25,12 @@ class Phase(plan.Phase):
     )
 
 
-#: What tells how far a host is.
+#: The properties that show which phase a host is configured for.
 PROPERTIES = ("process.roles", "broker.id", "zookeeper.metadata.migration.enable")
 
 
 def configured(properties: Mapping[str, str]) -> Phase:
-    """As a broker or controller is."""
+    """Return the migration phase that a broker's or controller's properties are written for."""
     hybrid = PROPERTIES[2] in properties
     match properties.get("process.roles"):
         case "controller":
@@ -41,10 +41,10 @@ def configured(properties: Mapping[str, str]) -> Phase:
 
 
 def present(controllers: Collection[Phase], brokers: Collection[Phase]) -> Phase:
-    """By what lies on the hosts; of a run that was killed the furthest counts.
+    """Return the cluster's phase from those of its nodes; after a killed run, the furthest counts.
 
-    The way back to ZooKeeper begins with the controllers' configurations: once all are gone,
-    nothing leads forward again. Brokers that know no ZooKeeper have no such way.
+    A rollback to ZooKeeper begins by removing the controllers' configurations: once all are gone,
+    it can only be finished, not reversed. Brokers that run in KRaft mode cannot roll back that way.
     """
     furthest = max(brokers, default=Phase.ZOOKEEPER)
     if controllers:
@@ -53,11 +53,13 @@ def present(controllers: Collection[Phase], brokers: Collection[Phase]) -> Phase
 
 
 def needs_zookeeper(found: Collection[Phase], is_lost: bool = False) -> bool:
-    """Whether hosts of a cluster that has controllers still need ZooKeeper.
+    """Return whether the nodes' phases show that a cluster with controllers still needs ZooKeeper.
 
-    Without it controllers would end the migration at their next restart, whatever they have copied.
+    Without ZooKeeper, the controllers would end the migration at their next restart, even with
+    incomplete metadata.
 
-    :param is_lost: the operator wants that, which is right once brokers know controllers only.
+    :param is_lost: the operator wants to end it that way, which is safe once all brokers run in
+        KRaft mode.
     """
     needing = {Phase.ZOOKEEPER if is_lost else Phase.CONTROLLERS, Phase.HYBRID}
     return bool(needing & {*found})
@@ -65,14 +67,14 @@ def needs_zookeeper(found: Collection[Phase], is_lost: bool = False) -> bool:
 
 @dataclass(frozen=True)
 class Known:
-    """What ZooKeeper has of a migration.
+    """The state of the migration to KRaft, as stored in ZooKeeper.
 
-    :param left: controllers have left anything there.
-    :param copied: its metadata, to controllers.
-    :param decides: a controller, for the brokers.
-    :param epoch: of the controllers, in which they wrote there last; each active one has its own.
-    :param brokers: numbers of those that are connected to it.
-    :param passwords: brokers for which one was set at run time.
+    :param left: KRaft controllers have stored any state there.
+    :param copied: ZooKeeper's metadata has been copied to the controllers.
+    :param decides: a KRaft controller is the cluster's active controller.
+    :param brokers: the IDs of the brokers that are connected to ZooKeeper.
+    :param passwords: the brokers whose dynamic configuration contains a password.
+    :param epoch: the controller epoch of the last write; each active controller has its own.
     """
 
     left: bool
@@ -85,9 +87,11 @@ class Known:
 
 @dataclass(frozen=True)
 class Standing:
-    """
-    :param unsettled: hosts that do not serve as the present phase has them.
-    :param brokers: their numbers.
+    """The observed progress of a cluster's migration to KRaft.
+
+    :param name: the cluster's name.
+    :param unsettled: the hosts that are not yet ready with the current phase's configuration.
+    :param brokers: the IDs of the declared brokers.
     :param serves: every partition can be read and written.
     """
 
@@ -100,21 +104,21 @@ class Standing:
 
 
 def unproven(of: Standing) -> str:
-    """What is missing before the present phase is complete; empty when nothing is."""
-    known = of.known
+    """Return why the migration's current phase is not complete; empty if it is."""
+    zookeeper = of.known
     if of.unsettled:
         return f"{', '.join(of.unsettled)}: not ready with the configuration of this phase"
-    if of.phase is Phase.ZOOKEEPER and known.left:
+    if of.phase is Phase.ZOOKEEPER and zookeeper.left:
         return "ZooKeeper still has the KRaft migration state"
-    if of.phase is Phase.HYBRID and not (known.copied and known.decides):
+    if of.phase is Phase.HYBRID and not (zookeeper.copied and zookeeper.decides):
         return "the controllers have not copied ZooKeeper's metadata yet: see their server.log"
-    if of.phase is Phase.KRAFT and known.brokers:
-        return f"brokers {', '.join(map(str, known.brokers))} are still connected to ZooKeeper"
+    if of.phase is Phase.KRAFT and zookeeper.brokers:
+        return f"brokers {', '.join(map(str, zookeeper.brokers))} are still connected to ZooKeeper"
     return ""
 
 
 def configured_for(phase: Phase, brokers: Collection[Phase]) -> str:
-    """Describe what the configuration files show, which is not that a phase is complete."""
+    """Describe the phase that the hosts are configured for, which may not be complete yet."""
     if phase is not Phase.ZOOKEEPER:
         return f"the hosts are configured for run {phase.value} of 4 of the migration to KRaft"
     if any(brokers):
@@ -123,7 +127,7 @@ def configured_for(phase: Phase, brokers: Collection[Phase]) -> str:
 
 
 def status(of: Standing) -> str:
-    """Say whether the phase that the hosts are configured for is complete."""
+    """Return a line that says whether the configured migration phase is complete."""
     problem = unproven(of)
     if of.phase is Phase.ZOOKEEPER:
         return f"not ready for run 1: {problem}" if problem else "ready for run 1"
@@ -133,14 +137,14 @@ def status(of: Standing) -> str:
 
 
 def goal(of: Standing, back: bool, finalise: str) -> Phase | str:
-    """The phase that a run brings the cluster to, or why there is none.
+    """Return the migration phase that this run should reach, or the reason why it cannot proceed.
 
-    What a killed run has begun is finished first.
+    A phase that a killed run began is finished first.
     """
-    phase, known = of.phase, of.known
+    phase, zookeeper = of.phase, of.known
     if back:
         return _before(of)
-    if of.unsettled or (phase is Phase.ZOOKEEPER and known.left):
+    if of.unsettled or (phase is Phase.ZOOKEEPER and zookeeper.left):
         return phase
     if problem := unproven(of):
         return problem
@@ -153,14 +157,14 @@ def goal(of: Standing, back: bool, finalise: str) -> Phase | str:
             "broker. If a topic has too few `replicas` in access_topics, declare more and run "
             "deploys/move_partitions.py"
         )
-    if known.passwords and phase < Phase.HYBRID:
+    if zookeeper.passwords and phase < Phase.HYBRID:
         return (
-            f"the dynamic configuration of brokers {', '.join(known.passwords)} contains a "
+            f"the dynamic configuration of brokers {', '.join(zookeeper.passwords)} contains a "
             "password, which the controllers would store in clear text: remove it with sudo "
             "kafka-cli configs --alter --entity-type brokers --entity-name BROKER --delete-config "
             "SETTING (for <default>, use --entity-default in place of --entity-name)"
         )
-    if others := sorted({*known.brokers} - {*of.brokers}):
+    if others := sorted({*zookeeper.brokers} - {*of.brokers}):
         return (
             f"brokers {', '.join(map(str, others))} are connected to ZooKeeper but are not in the "
             "inventory, and the controllers would wait for them: add them to the inventory, or "
@@ -175,6 +179,7 @@ def goal(of: Standing, back: bool, finalise: str) -> Phase | str:
 
 
 def _before(of: Standing) -> Phase | str:
+    """Return the phase to roll back to, or the reason why a rollback is impossible."""
     if of.phase is Phase.FINAL:
         return (
             "rollback is no longer possible: the migration is finalised, and ZooKeeper's metadata "
@@ -182,6 +187,6 @@ def _before(of: Standing) -> Phase | str:
         )
     if of.phase is Phase.KRAFT:
         return Phase.HYBRID
-    # Brokers that a killed run has left without ZooKeeper would be cut off.
-    away = set(of.brokers) - set(of.known.brokers)
-    return Phase.HYBRID if of.phase is Phase.HYBRID and away else Phase.ZOOKEEPER
+    # After a killed run, brokers that are not connected to ZooKeeper yet would be cut off.
+    disconnected = set(of.brokers) - set(of.known.brokers)
+    return Phase.HYBRID if of.phase is Phase.HYBRID and disconnected else Phase.ZOOKEEPER

@@ -1,4 +1,4 @@
-"""What one run of ``deploys/migrate_to_kraft.py`` is asked for, on its command line."""
+"""The command-line settings for one run of ``deploys/migrate_to_kraft.py``."""
 
 from __future__ import annotations
 

@@ -1,0 +1,1 @@
+"""Partition reassignment: rebalances replicas and decommissions brokers."""

@@ -1,4 +1,4 @@
-"""What brokers say of their partitions, and the requests that move them."""
+"""The Kafka admin requests for reassignment: read placement, move replicas, set throttles."""
 
 from __future__ import annotations
 
@@ -39,15 +39,15 @@ from strongbox.roles.moves.plan import Broker, Copies, Name
 T = TypeVar("T")
 Settings = Mapping[str, str | None]
 _TIMEOUT_MS = 20_000
-_AT_ONCE = 200  # topics in a request
-_MOST = 1000  # partitions: of more than 10,000 changes a controller makes none
+_AT_ONCE = 200
+_MOST = 1000  # a controller rejects a request with more than 10,000 changes
 _INVALID_CONFIG, _NOT_MOVING, _NOT_THERE_YET, _NOT_REGISTERED = 40, 85, 9, 102
 _CORDONED = "cordoned.log.dirs"
 # These decide whether acknowledged messages can be lost, and are declared for all brokers alike.
 SAFETY = {"min.insync.replicas", "unclean.leader.election.enable"}
-# The last has no effect any more, and is gone since Kafka 4.
+# message.format.version has no effect any more, and was removed in Kafka 4.
 _NOT_KEPT = {*SAFETY, "message.format.version"}
-# Settings that hold back copies, of brokers and of topics.
+# The replication throttle settings of brokers and of topics.
 _RATES = (
     "leader.replication.throttled.rate",
     "replica.alter.log.dirs.io.max.bytes.per.second",
@@ -83,10 +83,11 @@ _UNREGISTER = Api(64, 0, "id:int32", f"{DELAY} {ERROR}", flexible=True)
 
 @dataclass(frozen=True)
 class Relay:
-    """
-    :param run: gives the program `roles.common.relay` what it reads, and returns what it prints.
-    :param servers: ``host:port`` of every broker, those that are down included.
-    :param old: some may be from before Kafka 3.3, in a cluster that somebody else installed.
+    """Sends Kafka requests to brokers through a relay program on one broker's host.
+
+    :param run: runs the program `roles.common.relay` with the given stdin, and returns its output.
+    :param servers: ``host:port`` of every broker, including those that are down.
+    :param old: some brokers may be older than Kafka 3.3, in an adopted cluster.
     """
 
     run: Callable[[str], str]
@@ -94,61 +95,73 @@ class Relay:
     old: bool = False
 
     def ask(self, frames: Mapping[str, Sequence[bytes]]) -> dict[str, list[bytes] | str]:
-        """The answers of each server, or why there are none."""
-        sent = {
-            server: [base64.b64encode(frame).decode() for frame in some]
-            for server, some in frames.items()
+        """Send the request frames, and return each server's responses or an error message."""
+        encoded = {
+            server: [base64.b64encode(frame).decode() for frame in requests]
+            for server, requests in frames.items()
         }
         return {
-            server: found if isinstance(found, str) else [base64.b64decode(it) for it in found]
-            for server, found in json.loads(self.run(json.dumps(sent))).items()
+            server: result
+            if isinstance(result, str)
+            else [base64.b64decode(response) for response in result]
+            for server, result in json.loads(self.run(json.dumps(encoded))).items()
         }
 
     def to(self, server: str) -> Ask:
+        """Return a function that sends one request to *server* and returns the response."""
         return lambda frame: self.answers({server: [frame]})[0]
 
     def answers(self, frames: Mapping[str, Sequence[bytes]]) -> list[bytes]:
+        """Send the request frames, and return the responses of all servers as one list.
+
+        :raises FrameError: if a server does not respond.
         """
-        :raises FrameError: when a server gives none.
-        """
-        found = self.ask(frames).values()
-        if problems := [item for item in found if isinstance(item, str)]:
+        results = self.ask(frames).values()
+        if problems := [item for item in results if isinstance(item, str)]:
             raise _no_answer(problems)
-        return [answer for some in found for answer in some if isinstance(answer, bytes)]
+        return [
+            answer for responses in results for answer in responses if isinstance(answer, bytes)
+        ]
 
     def disks(self, servers: Iterable[str]) -> dict[str, list[Folder]]:
-        """Where each of these has its partitions.
+        """Return each server's log directories with their partitions.
 
-        :raises FrameError: when one cannot tell.
+        :raises FrameError: if a server does not report them.
         """
-        asked = self.ask({server: [describe_log_dirs()] for server in servers})
-        found = {
-            server: folders(said[0]) for server, said in asked.items() if not isinstance(said, str)
+        responses = self.ask({server: [describe_log_dirs()] for server in servers})
+        log_dirs = {
+            server: folders(response[0])
+            for server, response in responses.items()
+            if not isinstance(response, str)
         }
-        if left := [server for server in asked if server not in found]:
+        if failed := [server for server in responses if server not in log_dirs]:
             if not self.old:
-                raise _no_answer(asked[server] for server in left)
-            # They end the connection at a question that they do not know.
-            told = self.answers({server: [describe_log_dirs(old=True)] for server in left})
-            found |= {
-                server: folders(said, old=True) for server, said in zip(left, told, strict=True)
+                raise _no_answer(responses[server] for server in failed)
+            # Old brokers close the connection on a request version that they do not know.
+            old_responses = self.answers(
+                {server: [describe_log_dirs(old=True)] for server in failed}
+            )
+            log_dirs |= {
+                server: folders(response, old=True)
+                for server, response in zip(failed, old_responses, strict=True)
             }
-        return found
+        return log_dirs
 
 
 @dataclass(frozen=True)
 class Seen:
-    """
-    :param addresses: ``host:port`` of the brokers that live, by id.
-    :param controller: that of the one that takes changes.
-    :param racks: of brokers that have one.
-    :param folders: where each broker has its partitions.
-    :param partitions: with those replicas that they will have once all that moves has moved.
-    :param leaders: of each partition that has one.
-    :param moving: brokers that have not copied all of a partition yet.
-    :param leaving: brokers that keep their copy of it until then.
-    :param tries: topics by which it was tried in vain whether brokers reach one another, and
-        whether all their brokers live: otherwise Kafka may never delete them.
+    """The cluster's live brokers, replica assignment and reassignments in progress.
+
+    :param addresses: ``host:port`` of the live brokers, by ID.
+    :param controller: the address of the broker that accepts admin changes.
+    :param racks: the rack of each broker that has one.
+    :param folders: each broker's log directories.
+    :param partitions: each partition's replicas as they will be once current reassignments finish.
+    :param leaders: the leader of each partition that has one.
+    :param moving: by partition, the brokers that are being added as replicas.
+    :param leaving: by partition, the brokers that are removed once the new replicas have caught up.
+    :param tries: topics left by a failed connectivity test, and whether all their brokers are live;
+        otherwise Kafka may never delete them.
     """
 
     addresses: Mapping[int, str]
@@ -163,15 +176,20 @@ class Seen:
 
     @property
     def brokers(self) -> dict[int, Broker]:
-        """Those that live. One that does not tell how large its disks are counts as the others."""
+        """The capacity and rack of each live broker. An unreported capacity counts as the
+        average.
+        """
         sizes = {id_: sum(it.total for it in self.folders[id_]) for id_ in self.addresses}
-        known = [*filter(None, sizes.values())]
-        usual = sum(known) // len(known) if known else 1
-        return {id_: Broker(size or usual, self.racks.get(id_)) for id_, size in sizes.items()}
+        reported = [*filter(None, sizes.values())]
+        average = sum(reported) // len(reported) if reported else 1
+        return {id_: Broker(size or average, self.racks.get(id_)) for id_, size in sizes.items()}
 
 
 def _no_answer(reasons: Iterable[object]) -> FrameError:
-    """:param reasons: one for each server, beginning with its address."""
+    """Return the error for brokers that did not respond.
+
+    :param reasons: one per server, beginning with its address.
+    """
     return FrameError(
         f"no answer from {'; '.join(map(str, reasons))}. Check that Kafka is running and reachable "
         "there, then run again"
@@ -179,93 +197,104 @@ def _no_answer(reasons: Iterable[object]) -> FrameError:
 
 
 def look(relay: Relay) -> Seen:
+    """Query the brokers for the replica assignment, partition sizes and running reassignments.
+
+    :raises FrameError: if the brokers could not report them.
     """
-    :raises FrameError: when the brokers could not tell.
-    """
-    told = relay.ask({server: [describe_cluster([])] for server in relay.servers}).values()
-    answers = [metadata(item[0]) for item in told if not isinstance(item, str)]
+    responses = relay.ask({server: [describe_cluster([])] for server in relay.servers}).values()
+    answers = [metadata(item[0]) for item in responses if not isinstance(item, str)]
     if not answers:
-        raise _no_answer(told)
+        raise _no_answer(responses)
     # One that has just started may know less than the others.
-    found = max(answers, key=lambda item: len(item.brokers))
-    addresses = found.brokers
-    controller = addresses.get(found.controller)
+    best_metadata = max(answers, key=lambda item: len(item.brokers))
+    addresses = best_metadata.brokers
+    controller = addresses.get(best_metadata.controller)
     if controller is None:
         raise FrameError(
             "there is no active controller: check that the KRaft controllers or ZooKeeper are "
             "running, then run again"
         )
-    # First, as what arrives in between would seem to have more copies than it is to have.
+    # Read reassignments first: one that finished in between would seem to have too many replicas.
     moving, leaving = under_way(relay.to(controller))
-    known = metadata(relay.to(controller)(describe_cluster()))
-    there = relay.disks(addresses.values())
-    disks = {id_: there[server] for id_, server in addresses.items()}
-    sizes = largest(folder.partitions for some in disks.values() for folder in some)
-    if sizes and not known.partitions:
+    full_metadata = metadata(relay.to(controller)(describe_cluster()))
+    dirs_by_server = relay.disks(addresses.values())
+    disks = {id_: dirs_by_server[server] for id_, server in addresses.items()}
+    sizes = largest(folder.partitions for log_dirs in disks.values() for folder in log_dirs)
+    if sizes and not full_metadata.partitions:
         raise FrameError(
             f"{controller} has not received the partitions' metadata yet: wait until it has "
             "started, then run again"
         )
-    partitions, leaders, tries = {}, {}, {}
-    for item in known.partitions:
+    partitions, leaders, test_topics = {}, {}, {}
+    for item in full_metadata.partitions:
         if item.topic.startswith(TRIED):
-            tries[item.topic] = {*item.replicas} <= addresses.keys()
+            test_topics[item.topic] = {*item.replicas} <= addresses.keys()
             continue
         name = Name(item.topic, item.number)
-        gone = leaving.get(name, ())
-        replicas = tuple(broker for broker in item.replicas if broker not in gone)
+        removing = leaving.get(name, ())
+        replicas = tuple(broker for broker in item.replicas if broker not in removing)
         partitions[name] = Copies(replicas, sizes.get(name, 0))
         if item.leader >= 0:
             leaders[name] = item.leader
-    moving = {name: new for name, new in moving.items() if name in partitions}  # or it was deleted
+    moving = {name: new for name, new in moving.items() if name in partitions}  # skip deleted ones
     return Seen(
-        addresses, controller, found.racks, disks, partitions, leaders, moving, leaving, tries
+        addresses,
+        controller,
+        best_metadata.racks,
+        disks,
+        partitions,
+        leaders,
+        moving,
+        leaving,
+        test_topics,
     )
 
 
 def largest(copies: Iterable[Mapping[tuple[str, int], int]]) -> dict[tuple[str, int], int]:
-    """Bytes of each partition's largest copy."""
+    """Return the size in bytes of each partition's largest replica."""
     sizes: dict[tuple[str, int], int] = {}
-    for some in copies:
-        for name, size in some.items():
+    for replica_sizes in copies:
+        for name, size in replica_sizes.items():
             sizes[name] = max(size, sizes.get(name, 0))
     return sizes
 
 
 def under_way(ask: Ask) -> tuple[dict[Name, list[int]], dict[Name, list[int]]]:
-    """Brokers that get a copy of a partition, and those that lose theirs."""
-    found = {
+    """Return the replicas being added and those being removed, by partition in reassignment."""
+    reassignments = {
         Name(topic["name"], item["number"]): item
         for topic in _REASSIGNMENTS(ask, _TIMEOUT_MS, None)["topics"]
         if not topic["name"].startswith(TRIED)
         for item in topic["partitions"]
     }
-    come, leave = (
-        {name: item[kind] for name, item in found.items()} for kind in ("adding", "removing")
+    adding, removing = (
+        {name: item[kind] for name, item in reassignments.items()}
+        for kind in ("adding", "removing")
     )
-    return come, leave
+    return adding, removing
 
 
 def reassign(ask: Ask, goal: Mapping[Name, Sequence[int] | None]) -> None:
-    """Begins to move partitions; those without new replicas go back to the ones they had.
+    """Start reassigning partitions to the given replicas; None cancels a partition's reassignment.
 
-    :raises FrameError: when one is refused.
+    :raises FrameError: if the controller refuses one.
     """
     for topics in _by_topic(goal):
-        wanted = [
+        assignments = [
             (topic, [(number, goal[Name(topic, number)]) for number in numbers])
             for topic, numbers in topics
         ]
-        for topic in _REASSIGN(ask, _TIMEOUT_MS, wanted)["topics"]:
+        for topic in _REASSIGN(ask, _TIMEOUT_MS, assignments)["topics"]:
             for item in topic["partitions"]:
                 _passes(item, f"{topic['name']}-{item['number']}", _NOT_MOVING)
 
 
 def to_disks(relay: Relay, seen: Seen, goal: Mapping[int, Mapping[Name, str]]) -> None:
-    """Has copies of partitions go to those folders of their brokers. A broker keeps in mind where
-    one belongs that it has not got yet.
+    """Move replicas to the given log directories of their brokers.
 
-    :raises FrameError: when one is refused.
+    A broker remembers the directory for a replica that it does not have yet.
+
+    :raises FrameError: if a broker refuses one.
     """
     frames = {}
     for broker, places in goal.items():
@@ -284,16 +313,16 @@ def to_disks(relay: Relay, seen: Seen, goal: Mapping[int, Mapping[Name, str]]) -
 
 
 def elect(ask: Ask, names: Iterable[Name]) -> None:
-    """Has each partition's first replica lead it, where that can."""
+    """Make each partition's first replica its leader, where possible."""
     for topics in _by_topic(names):
         _ELECT(ask, 0, topics, _TIMEOUT_MS)
 
 
 def _by_topic(names: Iterable[Name]) -> Iterator[Sequence[tuple[str, list[int]]]]:
-    """As many as a request may have."""
-    for some in _some(sorted(names), _MOST):
+    """Yield request-sized batches of partitions, each grouped by topic."""
+    for batch in _some(sorted(names), _MOST):
         topics: dict[str, list[int]] = {}
-        for name in some:
+        for name in batch:
             topics.setdefault(name.topic, []).append(name.number)
         yield [*topics.items()]
 
@@ -304,27 +333,29 @@ def _some(items: Sequence[T], most: int = _AT_ONCE) -> Iterator[Sequence[T]]:
 
 
 def _passes(found: Mapping[str, Any], of: str, *passing: int) -> None:
-    """:raises FrameError: for an error that is not one of these; topics may be deleted meanwhile"""
+    """Raise FrameError for a response's error, unless it is in *passing* or the topic was
+    deleted.
+    """
     problem = refusal(found, f" for {of}")
     if problem and problem.code not in (*passing, UNKNOWN_TOPIC):
         raise problem
 
 
 def set_topics(ask: Ask, changes: Mapping[str, Settings]) -> None:
-    """What has no value goes back to the brokers' own.
+    """Change topic settings; a value of None resets a setting to the broker default.
 
-    :raises FrameError: when one is refused.
+    :raises FrameError: if a change is refused.
     """
-    for some in _some([*changes.items()]):
-        for item in ALTER_CONFIGS.read(ask(alter_configs(TOPIC, dict(some))))["items"]:
+    for batch in _some([*changes.items()]):
+        for item in ALTER_CONFIGS.read(ask(alter_configs(TOPIC, dict(batch))))["items"]:
             _passes(item, item["name"])
 
 
 def _set_brokers(relay: Relay, seen: Seen, changes: Mapping[int, Settings], *passing: int) -> None:
-    """Each that lives has to be told itself."""
+    """Change the dynamic settings of live brokers, with one request to each broker."""
     frames = {
-        seen.addresses[id_]: [alter_configs(BROKER, {str(id_): some})]
-        for id_, some in changes.items()
+        seen.addresses[id_]: [alter_configs(BROKER, {str(id_): settings})]
+        for id_, settings in changes.items()
         if id_ in seen.addresses
     }
     for answer in relay.answers(frames):
@@ -333,7 +364,7 @@ def _set_brokers(relay: Relay, seen: Seen, changes: Mapping[int, Settings], *pas
 
 
 def _brokers_with(relay: Relay, seen: Seen, setting: str) -> list[int]:
-    """Those that were given that setting while they ran."""
+    """Return the IDs of the brokers on which this setting is set dynamically."""
     frames = {
         server: [describe_configs(BROKER, str(id_), setting=setting)]
         for id_, server in seen.addresses.items()
@@ -342,18 +373,19 @@ def _brokers_with(relay: Relay, seen: Seen, setting: str) -> list[int]:
 
 
 def _with_own(answers: Iterable[bytes], source: int) -> list[str]:
+    """Return the brokers or topics in DescribeConfigs responses that have a value from *source*."""
     return [
         name
         for name, settings in _described(answers)
-        # One that the broker does not know has a value too, and that is not told.
+        # A setting that the broker does not know also has a value, but it is not disclosed.
         if any(item.value != "" and item.source == source for item in settings)
     ]
 
 
 def _described(answers: Iterable[bytes]) -> Iterator[tuple[str, list[Setting]]]:
-    """Settings of each broker or topic, but for topics that were deleted meanwhile.
+    """Yield each broker or topic with its settings, skipping topics that were deleted meanwhile.
 
-    :raises FrameError: when others could not be described.
+    :raises FrameError: for any other error in the responses.
     """
     for answer in answers:
         for name, settings in configs_of(answer).items():
@@ -366,16 +398,19 @@ def _described(answers: Iterable[bytes]) -> Iterator[tuple[str, list[Setting]]]:
 def hold_back(
     relay: Relay, seen: Seen, goal: Mapping[Name, Sequence[int]], bytes_a_second: int
 ) -> None:
-    """A broker sends no more than that of these partitions to those that copy them.
+    """Limit the rate at which each broker sends the reassigned partitions to new replicas.
 
-    Only who leads holds back. Whoever copies would do it as well with what it has copied already,
-    and applications would wait for that.
+    Only leaders are throttled. A follower throttle would also slow replicas that have already
+    caught up, and applications would wait for them.
     """
     topics: dict[str, list[str]] = {}
     for name in {**goal, **seen.moving}:
-        there = {*seen.partitions[name].replicas, *seen.leaving.get(name, ())}
-        there |= {*goal.get(name, ()), *seen.moving.get(name, ())}  # one of these may lead soon
-        topics.setdefault(name.topic, []).extend(f"{name.number}:{id_}" for id_ in sorted(there))
+        replica_ids = {*seen.partitions[name].replicas, *seen.leaving.get(name, ())}
+        # any of these may lead soon
+        replica_ids |= {*goal.get(name, ()), *seen.moving.get(name, ())}
+        topics.setdefault(name.topic, []).extend(
+            f"{name.number}:{id_}" for id_ in sorted(replica_ids)
+        )
     rates = dict.fromkeys(_RATES, str(bytes_a_second))
     _set_brokers(relay, seen, dict.fromkeys(seen.addresses, rates))
     set_topics(relay.to(seen.controller), {
@@ -384,21 +419,26 @@ def hold_back(
 
 
 def _listed(replicas: Sequence[str]) -> str:
-    """As many as a setting can have, or all of the topic."""
+    """Return the value of the throttled replicas setting, or ``*`` if the list is too
+    long for it.
+    """
     text = ",".join(replicas)
     return text if len(text) < 1 << 15 else "*"
 
 
 def taken_from_brokers(relay: Relay, seen: Seen, topics: Collection[str]) -> dict[str, Settings]:
-    """What those topics have to be given before they move: the settings that they take from their
-    brokers, where not all brokers have the same. None for a value that their brokers differ in."""
+    """Return the overrides that the topics need to keep their settings after a move.
+
+    These are settings that a topic inherits from broker defaults which differ between brokers. The
+    value is None if the topic's current leaders already disagree on it.
+    """
     if not topics:
         return {}
     any_topic = describe_configs(TOPIC, min(topics), synonyms=True)
     answers = relay.answers({server: [any_topic] for server in seen.addresses.values()})
-    told = [{item.name: item.of_broker for item in configs(answer)} for answer in answers]
-    known = set.intersection(*({*some} for some in told)) - _NOT_KEPT
-    differing = {name for name in known if len({some[name] for some in told}) > 1}
+    defaults = [{item.name: item.of_broker for item in configs(answer)} for answer in answers]
+    common = set.intersection(*({*some} for some in defaults)) - _NOT_KEPT
+    differing = {name for name in common if len({some[name] for some in defaults}) > 1}
     if not differing:
         return {}
     by_leader: dict[int, set[str]] = {}
@@ -409,19 +449,20 @@ def taken_from_brokers(relay: Relay, seen: Seen, topics: Collection[str]) -> dic
         seen.addresses[id_]: [describe_configs(TOPIC, *some) for some in _some(sorted(names))]
         for id_, names in by_leader.items()
     }
-    found: dict[str, dict[str, str | None]] = {}
+    overrides: dict[str, dict[str, str | None]] = {}
     for topic, settings in _described(relay.answers(frames)):
-        of = found.setdefault(topic, {})
+        topic_overrides = overrides.setdefault(topic, {})
         for item in settings:
             if item.name in differing and item.source != OF_TOPIC:
-                of[item.name] = item.value if of.get(item.name, item.value) == item.value else None
-    return {topic: settings for topic, settings in found.items() if settings}
+                topic_overrides[item.name] = (
+                    item.value if topic_overrides.get(item.name, item.value) == item.value else None
+                )
+    return {topic: settings for topic, settings in overrides.items() if settings}
 
 
 @dataclass(frozen=True)
 class LeftOver:
-    """Brokers and topics that still have what `hold_back` sets, and brokers that are to get no new
-    partitions."""
+    """The brokers and topics that still have a replication throttle, and the cordoned brokers."""
 
     brokers: Sequence[int]
     topics: Sequence[str]
@@ -430,34 +471,39 @@ class LeftOver:
 
 def left_over(relay: Relay, seen: Seen) -> LeftOver:
     names = sorted({name.topic for name in seen.partitions})
-    asked = [describe_configs(TOPIC, *some, setting=_HELD_BACK) for some in _some(names)]
+    requests = [describe_configs(TOPIC, *batch, setting=_HELD_BACK) for batch in _some(names)]
     return LeftOver(
         _brokers_with(relay, seen, _RATES[0]),
-        _with_own(relay.answers({seen.controller: asked}), OF_TOPIC),
+        _with_own(relay.answers({seen.controller: requests}), OF_TOPIC),
         _brokers_with(relay, seen, _CORDONED),
     )
 
 
 def let_go(relay: Relay, seen: Seen, found: LeftOver) -> None:
-    """Takes away what `hold_back` has set."""
+    """Remove the replication throttle that `hold_back` set on brokers and topics."""
     _set_brokers(relay, seen, dict.fromkeys(found.brokers, dict.fromkeys(_RATES)))
     set_topics(relay.to(seen.controller), {topic: {_HELD_BACK: None} for topic in found.topics})
 
 
 def close(relay: Relay, seen: Seen, brokers: Iterable[int], closed: bool = True) -> None:
-    """Has them get no new partitions, or again. Kafka can do it from metadata version 4.3 on."""
+    """Cordon brokers, so that they get no new partitions, or uncordon them.
+
+    This has no effect before metadata version 4.3.
+    """
     settings = {_CORDONED: "*" if closed else None}
     _set_brokers(relay, seen, dict.fromkeys(brokers, settings), _INVALID_CONFIG)
 
 
 def registered(relay: Relay) -> set[int]:
-    """Brokers that controllers know, those that are down included."""
+    """Return the IDs of the brokers registered with the controllers, including those that
+    are down.
+    """
     ask = relay.to(look(relay).controller)
     return {item["id"] for item in _REGISTERED(ask, False, BROKERS, True)["brokers"]}
 
 
 def unregister(ask: Ask, broker: int) -> None:
-    """Has controllers forget a broker that is stopped."""
+    """Unregister a stopped broker from the KRaft controllers, if it is still registered."""
     try:
         _UNREGISTER(ask, broker)
     except FrameError as error:

@@ -1,4 +1,4 @@
-"""Partitions go where they shall; one broker's host asks all of them."""
+"""Deploy steps for partition reassignment. One broker's host relays all requests."""
 
 from __future__ import annotations
 
@@ -12,11 +12,11 @@ from strongbox.roles.moves.outlook import Wanted
 
 
 def reach(wanted: Wanted, questions: Mapping[str, str]) -> None:
-    """Called by every host."""
-    if host.name == (asking := next(iter(questions))):
+    """Test that every broker can replicate from every other one. Call on every host."""
+    if host.name == (relay_host := next(iter(questions))):
         reached(
             name="Kafka: test connectivity between brokers",
-            ask=relay(asking, questions[asking]),
+            ask=relay(relay_host, questions[relay_host]),
             wanted=wanted,
         )
     barrier(
@@ -26,43 +26,43 @@ def reach(wanted: Wanted, questions: Mapping[str, str]) -> None:
 
 
 def forget(wanted: Wanted, questions: Mapping[str, str]) -> None:
-    """Called by every host, once brokers that leave are stopped."""
-    if host.name == (asking := next(iter(questions))):
-        ask = relay(asking, questions[asking])
-        forgotten(name="Kafka: unregister removed brokers", ask=ask, wanted=wanted)
+    """Unregister the decommissioned brokers. Call on every host once they are stopped."""
+    if host.name == (relay_host := next(iter(questions))):
+        broker_relay = relay(relay_host, questions[relay_host])
+        forgotten(name="Kafka: unregister removed brokers", ask=broker_relay, wanted=wanted)
 
 
 def move(wanted: Wanted, questions: Mapping[str, str], cancel: bool = False) -> None:
-    """Called by every host.
+    """Reassign partitions, then stop and unregister the drained brokers. Call on every host.
 
-    :param questions: what each broker's program needs to know to ask all of them, by name.
-    :param cancel: end what is under way, and begin nothing.
+    :param questions: by host, the JSON with which the relay program there connects to the brokers.
+    :param cancel: only cancel the reassignments in progress.
     """
-    leave = set[str]() if wanted.old else {wanted.names[id_] for id_ in wanted.off}
-    asking = next((name for name in questions if in_run(name) and name not in leave), None)
-    if asking is None:
+    to_remove = set[str]() if wanted.old else {wanted.names[id_] for id_ in wanted.off}
+    relay_host = next((name for name in questions if in_run(name) and name not in to_remove), None)
+    if relay_host is None:
         raise refuse(
             "the run needs at least one broker that stays in the cluster, to send the requests: "
             "check --limit, --exclude and move_off"
         )
-    if left_out := [name for name in leave if name in questions and not in_run(name)]:
+    if left_out := [name for name in to_remove if name in questions and not in_run(name)]:
         raise refuse(
             f"{', '.join(left_out)} is being removed, so it must be in the run: check --limit and "
             "--exclude"
         )
-    ask = relay(asking, questions[asking])
-    if host.name == asking:
+    broker_relay = relay(relay_host, questions[relay_host])
+    if host.name == relay_host:
         if cancel:
-            cancelled(name="Kafka: cancel partition reassignments", ask=ask)
+            cancelled(name="Kafka: cancel partition reassignments", ask=broker_relay)
         else:
-            moved(name="Kafka: reassign partitions", ask=ask, wanted=wanted)
-    if cancel or not leave:
+            moved(name="Kafka: reassign partitions", ask=broker_relay, wanted=wanted)
+    if cancel or not to_remove:
         return
     barrier(name="wait for all hosts: partitions have moved", label="partitions have moved")
-    if host.name in leave:
+    if host.name in to_remove:
         stopped(name="Kafka: stop drained brokers", unit="kafka")
     barrier(
         name="wait for all hosts: drained brokers are stopped", label="drained brokers are stopped"
     )
-    if host.name == asking:
-        forgotten(name="Kafka: unregister removed brokers", ask=ask, wanted=wanted)
+    if host.name == relay_host:
+        forgotten(name="Kafka: unregister removed brokers", ask=broker_relay, wanted=wanted)

@@ -1,4 +1,4 @@
-"""Moves partitions, and takes an empty broker out of the cluster."""
+"""The pyinfra operations that reassign partitions and remove drained brokers."""
 
 from __future__ import annotations
 
@@ -34,7 +34,7 @@ _LIMIT_S = 300
 
 
 def relay(name: str, question: str) -> Relay:
-    """Asks brokers through the host of that name."""
+    """Return a relay that sends Kafka requests through the named host."""
     command = programs.command(_RELAY, _LIMIT_S, question)
 
     def run(frames: str) -> str:
@@ -46,13 +46,16 @@ def relay(name: str, question: str) -> Relay:
                 "connection to it, then run again"
             ) from None
 
-    asked = json.loads(question)
-    return Relay(run, asked["servers"], old=not asked["keystore"])
+    query = json.loads(question)
+    return Relay(run, query["servers"], old=not query["keystore"])
 
 
 def _carry_out(state: Any, host: Any, lines: Callable[[], Iterator[str]]) -> bool:
-    """For FunctionCommand: pyinfra passes the first two to functions whose arguments have these
-    names, and takes False for a failure."""
+    """Run a generator and log each line that it yields; return False on an error or a lost lock.
+
+    For FunctionCommand: pyinfra passes ``state`` and ``host`` by these names, and takes False as a
+    failure.
+    """
     try:
         for line in lines():
             host.log(line)
@@ -69,47 +72,49 @@ def _carry_out(state: Any, host: Any, lines: Callable[[], Iterator[str]]) -> boo
 
 @operation()
 def moved(ask: Relay, wanted: Wanted) -> Commands:
-    """Has brokers carry the same, and those that leave nothing."""
+    """Reassign partitions, so that the brokers' load is even and decommissioned ones are empty."""
     try:
-        found = work.patiently(partial(outlook.outlook, ask, wanted), work.DIES_S)
+        assessment = work.patiently(partial(outlook.outlook, ask, wanted), work.DIES_S)
     except FrameError as error:
         raise OperationError(
             f"the brokers could not report the partition assignment: {error}"
         ) from None
-    if refused := outlook.problems(found):
+    if refused := outlook.problems(assessment):
         raise OperationError("\n    ".join([*refused, "Nothing was changed."]))
-    if not (found.is_due or found.left.brokers or found.left.topics):
+    if not (assessment.is_due or assessment.left.brokers or assessment.left.topics):
         host.noop("no partition needs to be reassigned")
         return
     if showing_changes():
-        for line in outlook.told(found):
+        for line in outlook.told(assessment):
             logger.info(f"{host.print_prefix}{line}")
     changing("move partitions")
-    yield FunctionCommand(_carry_out, (partial(work.move, ask, found),), {})
+    yield FunctionCommand(_carry_out, (partial(work.move, ask, assessment),), {})
 
 
 @operation()
 def reached(ask: Relay, wanted: Wanted) -> Commands:
-    """Tries whether each broker reaches each."""
+    """Test that every broker can replicate from every other one."""
     changing("replicate an empty test partition from each broker to all others")
     yield FunctionCommand(_carry_out, (partial(reach, ask, wanted),), {})
 
 
 @operation()
 def cancelled(ask: Relay) -> Commands:
-    """Ends all moves that are under way."""
+    """Cancel all partition reassignments in progress."""
     changing("cancel the reassignments in progress")
     yield FunctionCommand(_carry_out, (partial(work.cancel, ask),), {})
 
 
 @operation()
 def stopped(unit: str) -> Commands:
-    """Stops the service of a host that leaves, for good."""
-    off = (
+    """Stop and disable the systemd service of a decommissioned host."""
+    is_off_command = (
         f"found=$(systemctl show -p ActiveState -p UnitFileState {unit}) && "
         "case $found in *=active*|*=activating*|*=reloading*|*=enabled*) exit 1; esac"
     )
-    if host.run_shell_command(StringCommand(off), print_output=False, print_input=False)[0]:
+    if host.run_shell_command(StringCommand(is_off_command), print_output=False, print_input=False)[
+        0
+    ]:
         host.noop("the service is stopped")
         return
     changing("stop and disable the service")
@@ -118,9 +123,9 @@ def stopped(unit: str) -> Commands:
 
 @operation()
 def forgotten(ask: Relay, wanted: Wanted) -> Commands:
-    """Has the controllers forget brokers that have left."""
+    """Remove the drained and stopped brokers from the cluster."""
     if wanted.registers:
-        with suppress(FrameError):  # Kafka 3.9 cannot tell
+        with suppress(FrameError):  # Kafka 3.9 cannot list registered brokers
             if brokers.registered(ask).isdisjoint(wanted.off):
                 host.noop("the brokers are already unregistered")
                 return

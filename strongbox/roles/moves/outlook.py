@@ -1,4 +1,4 @@
-"""What there is to do so that partitions lie where they shall, and why it may not be done."""
+"""Works out which reassignments are needed, what they cost, and whether they must be refused."""
 
 from __future__ import annotations
 
@@ -27,19 +27,23 @@ NO_LEADER = (
 
 @dataclass(frozen=True)
 class Wanted:
-    """
-    :param names: of all declared brokers, by id.
-    :param off: those that shall have no partitions.
-    :param copies: how many a topic is to have, where that is declared.
-    :param rate: bytes a second that a broker may send, and take.
-    :param complete: topics all of whose settings are declared.
-    :param registers: brokers do so with controllers, which keep in mind who has left.
-    :param beside: brokers whose copies are more than a partition needs, and never lead. Those of
-        them that are not `off` keep theirs.
-    :param least: copies that a partition gets at least beside those, and at most.
-    :param even: brokers are to carry the same.
-    :param old: brokers that somebody else installed. While there are any, those that are `off` stay
-        in the cluster.
+    """The constraints and limits that a partition reassignment must meet.
+
+    :param names: the hosts of all declared brokers, by ID.
+    :param off: the brokers to drain.
+    :param copies: the declared replication factors, by topic.
+    :param rate: the bytes per second that a broker may send, and receive.
+    :param complete: the topics all of whose settings are declared.
+    :param registers: brokers register with KRaft controllers, and must be unregistered when they
+        leave.
+    :param beside: brokers whose replicas are extra: they do not count towards the replication
+        factor, and never lead. They keep these replicas unless they are also in `off`.
+    :param least: the lowest replication factor for an undeclared topic, not counting extra
+        replicas.
+    :param most: the highest replication factor for a partition that has only extra replicas.
+    :param even: whether to balance the load across brokers.
+    :param old: the brokers of an adopted cluster. While there are any, drained brokers stay in the
+        cluster.
     """
 
     names: Mapping[int, str]
@@ -58,38 +62,38 @@ class Wanted:
         return ", ".join(self.names.get(id_, f"broker {id_}") for id_ in sorted(ids))
 
     def counts(self, seen: Seen) -> dict[Name, int]:
-        """Copies that each partition is to have beside the others."""
-        found = {}
-        for name, item in seen.partitions.items():
-            own = len(self._own(item.replicas)) or min(len(item.replicas), self.most)
-            found[name] = self.copies.get(name.topic, max(self.least, own))
-        return found
+        """Return each partition's target replica count, not counting `beside` brokers."""
+        factors = {}
+        for name, partition in seen.partitions.items():
+            current = len(self._own(partition.replicas)) or min(len(partition.replicas), self.most)
+            factors[name] = self.copies.get(name.topic, max(self.least, current))
+        return factors
 
     def _own(self, replicas: Sequence[int]) -> tuple[int, ...]:
-        """Without copies beside them, and then without those of brokers that were given up."""
+        """Return the replicas; if `beside` is set, without those and undeclared brokers."""
         if not self.beside:
             return (*replicas,)
         return tuple(id_ for id_ in replicas if id_ in self.names and id_ not in self.beside)
 
     def goal(self, seen: Seen, stay: Collection[str] = ()) -> dict[Name, tuple[int, ...]]:
-        """Replicas that partitions are to get.
+        """Return the target replica list of each partition that must change.
 
-        :param stay: topics whose leaders do.
+        :param stay: topics whose leaders must not change for the sake of balance.
         """
-        others = {*self.off, *self.beside}
-        there = {id_: item for id_, item in seen.brokers.items() if id_ not in others}
-        if not there:
+        excluded = {*self.off, *self.beside}
+        eligible = {id_: item for id_, item in seen.brokers.items() if id_ not in excluded}
+        if not eligible:
             return {}
-        own = {
+        regular = {
             name: Copies(self._own(item.replicas), item.size)
             for name, item in seen.partitions.items()
         }
-        found = {name: item.replicas for name, item in own.items()}
-        found |= plan(own, there, self.counts(seen), self.even, stay)
+        planned = {name: item.replicas for name, item in regular.items()}
+        planned |= plan(regular, eligible, self.counts(seen), self.even, stay)
         keep = {*self.beside} - {*self.off}
         goal = {
             name: (*new, *(id_ for id_ in seen.partitions[name].replicas if id_ in keep))
-            for name, new in found.items()
+            for name, new in planned.items()
         }
         return {
             name: new
@@ -100,12 +104,12 @@ class Wanted:
 
 @dataclass(frozen=True)
 class Outlook:
-    """What there is to do.
+    """A planned reassignment, with the cluster state that it is based on.
 
-    :param goal: the replicas that partitions are to get.
-    :param left: what a run has set and not taken away.
-    :param written: bytes a second, of partitions that are copied.
-    :param settings: what topics are given, as their new brokers would have them otherwise.
+    :param goal: the target replicas of the partitions that change.
+    :param left: the throttles and cordons that an earlier run left behind.
+    :param written: the write rate, in bytes per second, of each partition to be copied.
+    :param settings: the overrides that topics need, as their new brokers have other defaults.
     """
 
     wanted: Wanted
@@ -117,100 +121,109 @@ class Outlook:
 
     @cached_property
     def copies(self) -> dict[Name, list[int]]:
+        """For each partition to be copied, the brokers that get a new replica."""
         return copying(self.goal, self.seen.partitions)
 
     @cached_property
     def comes(self) -> Counter[int]:
-        """Bytes that each broker gets, with what is under way."""
+        """The bytes that each broker will receive, including reassignments in progress."""
         return size_of(self.seen, [*self.copies.items(), *self.seen.moving.items()])
 
     @cached_property
     def places(self) -> dict[int, dict[Name, str]]:
-        """On which disk copies go, those that come and those that change it, of brokers that have
-        several. What somebody else installed is left as it is."""
-        partitions, found = self.seen.partitions, {}
-        for id_, some in self.seen.folders.items():
-            some = [item for item in some if item.total]  # one that failed has none
-            if len(some) > 1 and id_ not in self.wanted.old:
-                comes = {
+        """By broker, the log directory for each replica that is new or changes disks.
+
+        Only brokers with several disks are listed, and none of an adopted cluster.
+        """
+        partitions, by_broker = self.seen.partitions, {}
+        for id_, disks in self.seen.folders.items():
+            disks = [item for item in disks if item.total]  # a failed disk reports no size
+            if len(disks) > 1 and id_ not in self.wanted.old:
+                incoming = {
                     name: partitions[name].size for name, new in self.copies.items() if id_ in new
                 }
-                leaves = {name for name, now in self.goal.items() if id_ not in now}
-                found[id_] = on_disks(some, comes, leaves)
-        return {id_: places for id_, places in found.items() if places}
+                outgoing = {name for name, replicas in self.goal.items() if id_ not in replicas}
+                by_broker[id_] = on_disks(disks, incoming, outgoing)
+        return {id_: places for id_, places in by_broker.items() if places}
 
     @property
     def lasts_s(self) -> float:
-        """How long copying takes at least."""
+        """The minimum time in seconds that the copying takes at the throttled rate."""
         sent, rate = Counter[int](), self.wanted.rate
         for name, new in self.copies.items():
             sent[self.seen.leaders.get(name, 0)] += len(new) * self.seen.partitions[name].size
-        # What is written meanwhile takes its part of the rate.
-        each = (
+        # New writes use up part of the throttled rate.
+        partition_times = (
             len(self.copies[name]) * self.seen.partitions[name].size
-            / max(1, rate - len(self.copies[name]) * grows)
-            for name, grows in self.written.items()
+            / max(1, rate - len(self.copies[name]) * write_rate)
+            for name, write_rate in self.written.items()
         )  # fmt: skip
-        return max(max([*self.comes.values(), *sent.values(), 0]) / rate, *each, 0)
+        return max(max([*self.comes.values(), *sent.values(), 0]) / rate, *partition_times, 0)
 
     @property
     def is_due(self) -> bool:
-        """Whether anything has to move."""
+        """Whether any reassignment or move between disks is planned or in progress."""
         return bool(self.goal or self.seen.moving or self.places)
 
 
 def size_of(seen: Seen, comes: Iterable[tuple[Name, Sequence[int]]]) -> Counter[int]:
-    found = Counter[int]()
-    for name, new in comes:
+    """Return the total partition size per broker, for pairs of a partition and its brokers."""
+    totals = Counter[int]()
+    for name, broker_ids in comes:
         if name in seen.partitions:
-            found.update(dict.fromkeys(new, seen.partitions[name].size))
-    return found
+            totals.update(dict.fromkeys(broker_ids, seen.partitions[name].size))
+    return totals
 
 
 def outlook(relay: Relay, wanted: Wanted) -> Outlook:
+    """Query the cluster, and plan the reassignment that reaches the desired placement.
+
+    :raises FrameError: if the brokers could not be queried.
     """
-    :raises FrameError: when brokers could not tell.
-    """
-    seen = look(relay)
-    left, stay = brokers.left_over(relay, seen), frozenset[str]()
+    observed = look(relay)
+    leftovers, pinned_topics = brokers.left_over(relay, observed), frozenset[str]()
     while True:
-        found = Outlook(wanted, seen, wanted.goal(seen, stay), left)
-        # Whoever leads decides how long messages are kept. Kafka's own topics were made with what
-        # they need.
+        assessment = Outlook(wanted, observed, wanted.goal(observed, pinned_topics), leftovers)
+        # A new leader's defaults could change a topic's retention. Kafka's internal topics were
+        # created with the settings that they need.
         topics = {
             name.topic
-            for name, new in found.goal.items()
-            if (name in found.copies or new[0] != seen.leaders.get(name))
+            for name, new in assessment.goal.items()
+            if (name in assessment.copies or new[0] != observed.leaders.get(name))
             and not name.topic.startswith("__")
         }
-        settings = brokers.taken_from_brokers(relay, seen, topics)
-        # Where leaders differ already, and nothing is copied, they stay.
+        settings = brokers.taken_from_brokers(relay, observed, topics)
+        # Keep the leaders of topics whose leaders already have different defaults, if nothing is
+        # copied.
         differ = {topic for topic, values in settings.items() if None in values.values()}
-        more = differ - {name.topic for name in found.copies} - stay
-        if not more:
-            written = _written(relay, found) if found.copies else {}
-            return replace(found, written=written, settings=settings)
-        stay |= more
+        newly_pinned = differ - {name.topic for name in assessment.copies} - pinned_topics
+        if not newly_pinned:
+            written = _written(relay, assessment) if assessment.copies else {}
+            return replace(assessment, written=written, settings=settings)
+        pinned_topics |= newly_pinned
 
 
 def _written(relay: Relay, found: Outlook) -> dict[Name, float]:
-    """By how much partitions grow; one whose old messages go at that moment may seem not to."""
+    """Measure the growth, in bytes per second, of each partition to be copied.
+
+    A partition whose old segments are deleted during the sample may seem not to grow.
+    """
     began = time.monotonic()
     gevent.sleep(_SAMPLE_S)
-    there = relay.disks(found.seen.addresses.values())
-    now = largest(folder.partitions for some in there.values() for folder in some)
+    log_dirs = relay.disks(found.seen.addresses.values())
+    sizes = largest(folder.partitions for dirs in log_dirs.values() for folder in dirs)
     seconds = time.monotonic() - began
     return {
-        name: max(0, now.get(name, 0) - found.seen.partitions[name].size) / seconds
+        name: max(0, sizes.get(name, 0) - found.seen.partitions[name].size) / seconds
         for name in found.copies
     }
 
 
 def problems(found: Outlook) -> list[str]:
-    """Why nothing is moved, with what to do."""
-    wanted, seen = found.wanted, found.seen
+    """Return the reasons, each with its fix, why the planned reassignment must not start."""
+    wanted, observed = found.wanted, found.seen
     off = {*wanted.off}
-    if down := wanted.names.keys() - seen.addresses.keys() - off:
+    if down := wanted.names.keys() - observed.addresses.keys() - off:
         start, give_up = "start it (deploys/unlock.py)", "decommission it with --data move_off=HOST"
         if wanted.old:
             give_up = "remove it from the inventory"
@@ -220,27 +233,31 @@ def problems(found: Outlook) -> list[str]:
             f"{wanted.called(down)}: Kafka is not running: {start} or, if the broker is lost, "
             f"{give_up}"
         ]
-    stay, counts = len(seen.addresses.keys() - off - {*wanted.beside}), wanted.counts(seen)
+    stay, counts = len(observed.addresses.keys() - off - {*wanted.beside}), wanted.counts(observed)
     if large := sorted({name.topic for name, count in counts.items() if count > stay}):
         return [
             f"{few(large)}: {stay} brokers would be left for {max(counts.values())} replicas: keep "
             "more brokers, or declare fewer replicas in access_topics"
         ]
-    if strange := seen.addresses.keys() - wanted.names.keys():
+    if undeclared := observed.addresses.keys() - wanted.names.keys():
         declare = "declare it and, to remove it from the cluster, name it in --data move_off=HOST"
         if wanted.old:
-            brokers_ = ", ".join(f"{id_}: {seen.addresses[id_]!r}" for id_ in sorted(strange))
+            brokers_ = ", ".join(
+                f"{id_}: {observed.addresses[id_]!r}" for id_ in sorted(undeclared)
+            )
             declare = f"add {brokers_} to 'brokers' in kafka_joins"
-        return [f"{wanted.called(strange)} is in the cluster, but not in the inventory: {declare}"]
+        return [
+            f"{wanted.called(undeclared)} is in the cluster, but not in the inventory: {declare}"
+        ]
     lines = []
     if (closed := {*found.left.closed} - off) and not wanted.old:
         lines.append(
             f"{wanted.called(closed)}: is cordoned (cordoned.log.dirs) and gets no partitions: use "
             "--data move_off=HOST to remove it, or --data move_cancel=True to keep it"
         )
-    if lost := sorted({*found.copies, *seen.moving} - seen.leaders.keys()):
-        lines.append(f"{few(lost)}: {NO_LEADER}")
-    # The leader sends what is written to each new copy.
+    if leaderless := sorted({*found.copies, *observed.moving} - observed.leaders.keys()):
+        lines.append(f"{few(leaderless)}: {NO_LEADER}")
+    # The leader sends every write to each new replica.
     sent = {name: rate * len(found.copies[name]) for name, rate in found.written.items()}
     if slow := sorted(name for name, rate in sent.items() if rate >= wanted.rate):
         needed = max(sent[name] for name in slow)
@@ -249,23 +266,27 @@ def problems(found: Outlook) -> list[str]:
             "would never catch up at this throttle: use --data "
             f"move_throughput_mib={round(2 * needed / MIB) + 1}"
         )
-    gone = [
-        (name, [id_ for id_ in seen.partitions[name].replicas if id_ not in new])
+    removed = [
+        (name, [id_ for id_ in observed.partitions[name].replicas if id_ not in new])
         for name, new in found.goal.items()
     ]
-    goes = size_of(seen, gone)
+    outgoing_bytes = size_of(observed, removed)
     for id_, size in sorted(found.comes.items()):
-        total = sum(item.total for item in seen.folders.get(id_, ()))
-        free = sum(item.free for item in seen.folders.get(id_, ()))
+        total = sum(item.total for item in observed.folders.get(id_, ()))
+        free = sum(item.free for item in observed.folders.get(id_, ()))
         size -= sum(
-            there
-            for item in seen.folders.get(id_, ())
-            for key, there in item.partitions.items()
-            if id_ in seen.moving.get(Name(*key), ())
+            copied
+            for item in observed.folders.get(id_, ())
+            for key, copied in item.partitions.items()
+            if id_ in observed.moving.get(Name(*key), ())
         )
-        # What goes makes room only when all of it has arrived elsewhere.
-        # Old releases do not tell.
-        if total and free - size < _KEPT_FREE * total and (size > goes[id_] or size > free):
+        # An outgoing replica frees its space only once it is fully copied. Old Kafka releases
+        # report no disk size.
+        if (
+            total
+            and free - size < _KEPT_FREE * total
+            and (size > outgoing_bytes[id_] or size > free)
+        ):
             lines.append(
                 f"{wanted.called([id_])}: too little disk space: it would receive {_gib(size)}, "
                 f"and {_gib(free)} of {_gib(total)} are free: give it larger disks, or add a broker"
@@ -287,14 +308,14 @@ def problems(found: Outlook) -> list[str]:
 
 
 def told(found: Outlook) -> list[str]:
-    """What is about to happen."""
+    """Return the lines that summarise the planned reassignment for the operator."""
     lines, copies = [], found.copies
     if found.seen.moving:
         lines.append(f"already being reassigned: {counted(len(found.seen.moving))}")
     if copies:
-        size, takes = _gib(sum(found.comes.values())), _time(found.lasts_s)
+        size, duration = _gib(sum(found.comes.values())), _time(found.lasts_s)
         lines.append(
-            f"to other brokers: {counted(len(copies))}, {size} to copy in about {takes} "
+            f"to other brokers: {counted(len(copies))}, {size} to copy in about {duration} "
             f"(move_throughput_mib {found.wanted.rate // MIB})"
         )
     if others := found.goal.keys() - copies.keys():
@@ -310,18 +331,21 @@ def told(found: Outlook) -> list[str]:
 
 
 def shifts(found: Outlook, broker: int) -> dict[Name, str]:
-    """Copies that the broker has already, and moves between its disks."""
-    comes = {name for name, new in found.copies.items() if broker in new}
-    return {name: path for name, path in found.places[broker].items() if name not in comes}
+    """Return the target directory of each replica that moves between the broker's disks."""
+    incoming = {name for name, new in found.copies.items() if broker in new}
+    return {name: path for name, path in found.places[broker].items() if name not in incoming}
 
 
 def _by_broker(found: Outlook) -> list[str]:
-    """The brokers that change most, by what they have now and then."""
-    seen = found.seen
-    now = [(name, item.replicas) for name, item in seen.partitions.items()]
-    then = [(name, found.goal.get(name, replicas)) for name, replicas in now]
-    count = [Counter(id_ for _, replicas in some for id_ in replicas) for some in (now, then)]
-    size = [size_of(seen, some) for some in (now, then)]
+    """Return a line with partitions and bytes before and after for the brokers that change most."""
+    observed = found.seen
+    before = [(name, item.replicas) for name, item in observed.partitions.items()]
+    after = [(name, found.goal.get(name, replicas)) for name, replicas in before]
+    count = [
+        Counter(id_ for _, replicas in assignment for id_ in replicas)
+        for assignment in (before, after)
+    ]
+    size = [size_of(observed, assignment) for assignment in (before, after)]
     changed = [id_ for id_ in {*count[0], *count[1]} if count[0][id_] != count[1][id_]]
     changed.sort(key=lambda id_: (-abs(size[0][id_] - size[1][id_]), id_))
     more = [f"and {len(changed) - _SHOWN} more brokers"] if len(changed) > _SHOWN else []

@@ -1,7 +1,4 @@
-"""Where partitions go so that brokers carry the same, with as little copying as that takes.
-
-Pure.
-"""
+"""Plans a replica placement that balances the brokers with as little copying as possible. Pure."""
 
 from __future__ import annotations
 
@@ -14,16 +11,16 @@ from typing import NamedTuple
 
 from strongbox.roles.common.frames import Folder
 
-# So much more or less than its share is not worth copying for: a part of that, and bytes.
+# An imbalance below this fraction of a broker's share, or these bytes, is not worth copying for.
 TOLERATED, LITTLE = 0.1, 16 << 20
 _PASSES, _AT_ONCE_S = 20, 60
-_WORTH_ONE = 0.6  # with half a partition more, one that moves changes nothing
-#: Moves something from one to another, no more than that, and says whether there was anything.
+_WORTH_ONE = 0.6  # at a gap of half a partition, a move only reverses the imbalance
+#: Moves one item of at most the given amount from source to target; returns whether it found one.
 Move = Callable[[int, int, float], bool]
 
 
 class Name(NamedTuple):
-    """Of a partition."""
+    """A topic name and partition number."""
 
     topic: str
     number: int
@@ -34,10 +31,11 @@ class Name(NamedTuple):
 
 @dataclass(frozen=True)
 class Copies:
-    """
-    :param replicas: ids of its brokers; the first leads when it can. While it moves, those that it
-        is going to have.
-    :param size: bytes of one copy.
+    """A partition's replicas and size.
+
+    :param replicas: the broker IDs, the preferred leader first. During a reassignment, the target
+        replicas.
+    :param size: the bytes of one replica.
     """
 
     replicas: Sequence[int]
@@ -46,8 +44,9 @@ class Copies:
 
 @dataclass(frozen=True)
 class Broker:
-    """
-    :param capacity: bytes of its disks; a larger one gets more.
+    """A broker's disk capacity and rack, as inputs to replica placement.
+
+    :param capacity: the bytes of its disks; a larger broker gets a larger share.
     """
 
     capacity: int = 1
@@ -61,23 +60,23 @@ def plan(
     even: bool = True,
     stay: Collection[str] = (),
 ) -> dict[Name, tuple[int, ...]]:
-    """Partitions that are to have other replicas than now, or another order of them.
+    """Return the new replica list of each partition whose replicas, or their order, must change.
 
-    :param brokers: those that partitions may lie on; copies on any other move.
-    :param copies: how many a partition is to have, where not as many as now.
-    :param even: brokers are to carry the same.
-    :param stay: topics whose leaders do, unless their copies move.
+    :param brokers: the brokers that may hold replicas; replicas on any other are moved.
+    :param copies: the target replication factor by partition; the default is the current one.
+    :param even: whether to balance bytes, replicas and leaders across the brokers.
+    :param stay: topics whose leaders change only if their replicas move.
     """
-    placing = _Placing(partitions, brokers, stay)
+    planner = _Placing(partitions, brokers, stay)
     for name in sorted(partitions, key=lambda name: (-partitions[name].size, name)):
-        placing.complete(name, (copies or {}).get(name, len(partitions[name].replicas)))
+        planner.complete(name, (copies or {}).get(name, len(partitions[name].replicas)))
     for _ in range(_PASSES if even else 0):
-        # More may come of it while anything moves.
-        if not any([placing.even_bytes(), placing.even_count(), placing.even_leaders()]):
+        # One kind of move can make another possible, so repeat until nothing moves.
+        if not any([planner.even_bytes(), planner.even_count(), planner.even_leaders()]):
             break
     return {
         name: tuple(replicas)
-        for name, replicas in placing.replicas.items()
+        for name, replicas in planner.replicas.items()
         if replicas != [*partitions[name].replicas]
     }
 
@@ -85,12 +84,12 @@ def plan(
 def copying(
     goal: Mapping[Name, Sequence[int]], partitions: Mapping[Name, Copies]
 ) -> dict[Name, list[int]]:
-    """Brokers that get a copy of each partition which they do not have."""
-    found = {
+    """Return, for each partition that gains replicas, the brokers that do not have it yet."""
+    added = {
         name: [broker for broker in replicas if broker not in partitions[name].replicas]
         for name, replicas in goal.items()
     }
-    return {name: brokers for name, brokers in found.items() if brokers}
+    return {name: brokers for name, brokers in added.items() if brokers}
 
 
 def next_moves(
@@ -101,41 +100,44 @@ def next_moves(
     written: Mapping[Name, float] | None = None,
     leaders: Mapping[Name, int] = MappingProxyType({}),
 ) -> list[Name]:
-    """Those that begin now: few at a time, as each has more copies than it needs until it is done,
-    and is not in step for as long.
+    """Return the partitions whose reassignment should start now.
 
-    A broker sends or gets one in any case; more if all are copied within a minute, and what is
-    written to them leaves half of its rate for that.
+    Few run at a time, as each partition has extra, out-of-sync replicas until it is done. A broker
+    may always send or receive one partition. It gets more if all can be copied within a minute, and
+    their writes take at most half of its rate.
 
-    :param moving: brokers that are getting a copy of other partitions.
-    :param rate: bytes a second that a broker sends, and takes.
-    :param written: bytes a second, where they are known.
-    :param leaders: who sends what is copied.
+    :param left: the target replicas of the partitions still to be reassigned.
+    :param moving: the brokers being added, by partition in progress.
+    :param rate: the bytes per second that a broker may send, and receive.
+    :param written: each partition's write rate in bytes per second, where known.
+    :param leaders: each partition's leader, which sends the data.
     """
     busy = Counter[tuple[str, int]]()
 
     def load(name: Name, brokers: Sequence[int]) -> dict[tuple[str, int], int]:
-        """What it is for each broker, in millionths of what one may have at a time."""
+        """Return a move's load on each broker, in millionths of a broker's allowed load."""
         size = partitions[name].size if name in partitions else 0
-        grows = (written or {}).get(name, 0)
-        one = round(1_000_000 * max(size / (_AT_ONCE_S * rate), grows / (rate / 2)))
-        sends = {("sends", leaders[name]): one * len(brokers)} if name in leaders else {}
-        return dict.fromkeys((("gets", id_) for id_ in brokers), one) | sends
+        write_rate = (written or {}).get(name, 0)
+        cost = round(1_000_000 * max(size / (_AT_ONCE_S * rate), write_rate / (rate / 2)))
+        sends = {("sends", leaders[name]): cost * len(brokers)} if name in leaders else {}
+        return dict.fromkeys((("gets", id_) for id_ in brokers), cost) | sends
 
     for name, brokers in moving.items():
-        if name not in left:  # what is left replaces a move that is under way
+        if name not in left:  # a planned move replaces the one in progress
             busy.update(load(name, brokers))
-    found, new = [], copying(left, partitions)
+    selected, added = [], copying(left, partitions)
     for name in left:
-        more = load(name, new[name]) if name in new else {}
-        if all(who not in busy or busy[who] + one <= 1_000_000 for who, one in more.items()):
-            found.append(name)
-            busy.update(more)
-    return found
+        added_load = load(name, added[name]) if name in added else {}
+        if all(
+            key not in busy or busy[key] + cost <= 1_000_000 for key, cost in added_load.items()
+        ):
+            selected.append(name)
+            busy.update(added_load)
+    return selected
 
 
 class _Placing:
-    """What each broker would carry, while that is being planned."""
+    """A replica assignment that is being planned, with the resulting load on each broker."""
 
     def __init__(
         self,
@@ -163,7 +165,9 @@ class _Placing:
             self.count[broker] += more
 
     def complete(self, name: Name, copies: int) -> None:
-        """Gives it so many copies, on brokers that may have them and in as many racks as can be."""
+        """Give a partition *copies* replicas, all on eligible brokers and in as many racks as
+        possible.
+        """
         replicas = self.replicas[name]
         while len(replicas) > copies and len(replicas) > 1:
             self._put(name, max(replicas[1:], key=lambda broker: self._is_spared(broker, replicas)))
@@ -183,19 +187,24 @@ class _Placing:
         return self.brokers[broker].rack if broker in self.brokers else None
 
     def _is_spared(self, broker: int, replicas: Sequence[int]) -> tuple[bool, int, float]:
-        """How well the partition can do without its copy there."""
+        """Return a sort key that is highest for the replica to drop first.
+
+        The order is: an ineligible broker, a shared rack, the fullest broker.
+        """
         if broker not in self.brokers:
             return True, 0, 0
-        alike = sum(self._rack(item) == self._rack(broker) for item in replicas)
-        return False, alike, self._fullness(broker)
+        same_rack = sum(self._rack(item) == self._rack(broker) for item in replicas)
+        return False, same_rack, self._fullness(broker)
 
     def _fullness(self, broker: int) -> float:
-        """In parts of what it should have, by bytes and by partitions."""
-        has = self.bytes[broker] / self.whole + self.count[broker] / self.copies
-        return has / self.share[broker]
+        """Return a broker's load, in bytes and replicas, relative to its fair share."""
+        load = self.bytes[broker] / self.whole + self.count[broker] / self.copies
+        return load / self.share[broker]
 
     def _best(self, replicas: Sequence[int], without: int | None = None) -> int | None:
-        """Where one more copy belongs."""
+        """Return the best broker for another replica: in an unused rack if possible, and least
+        loaded.
+        """
         racks = {self._rack(item) for item in replicas if item != without}
         free = self.brokers.keys() - {*replicas}
         return min(
@@ -205,7 +214,9 @@ class _Placing:
         )
 
     def _put(self, name: Name, old: int | None, new: int | None = None) -> None:
-        """A new copy takes the old one's place in the order."""
+        """Replace replica *old* with *new* at the same position; None for either adds or removes
+        one.
+        """
         replicas = self.replicas[name]
         at = len(replicas) if old is None else replicas.index(old)
         replicas[at : at + 1] = [] if new is None else [new]
@@ -214,8 +225,11 @@ class _Placing:
                 self._carries(broker, name, more)
 
     def _candidates(self, old: int, new: int) -> Collection[Name]:
-        """Without those that have a copy in each rack already, when it goes to another one: to try
-        them all takes too long in a large cluster."""
+        """Return the partitions worth trying to move from broker *old* to broker *new*.
+
+        Between racks, only partitions with fewer replicas than racks qualify: trying all takes too
+        long in a large cluster.
+        """
         return self.size if self._rack(old) == self._rack(new) else self.some_racks
 
     def _may_go(self, name: Name, old: int, new: int) -> bool:
@@ -226,41 +240,48 @@ class _Placing:
         return self._rack(new) == self._rack(old) or self._rack(new) not in others
 
     def _fair(self, whole: int, least: float) -> tuple[dict[int, float], dict[int, float]]:
-        """Each one's share, and how much more or less is tolerated."""
+        """Return each broker's fair share of *whole*, and its tolerated deviation, at least
+        *least*.
+        """
         shares = {id_: share * whole for id_, share in self.share.items()}
         return shares, {id_: max(least, TOLERATED * share) for id_, share in shares.items()}
 
     def _held(self) -> dict[int, list[tuple[int, Name]]]:
-        held: dict[int, list[tuple[int, Name]]] = {id_: [] for id_ in self.brokers}
+        """Return each broker's partitions sorted by size, and refresh ``some_racks``."""
+        by_broker: dict[int, list[tuple[int, Name]]] = {id_: [] for id_ in self.brokers}
         self.some_racks = {
             name for name, replicas in self.replicas.items() if len(replicas) < len(self.racks)
         }
         for name, replicas in self.replicas.items():
             for broker in replicas:
-                if broker in held:
-                    held[broker].append((self.size[name], name))
-        for items in held.values():
+                if broker in by_broker:
+                    by_broker[broker].append((self.size[name], name))
+        for items in by_broker.values():
             items.sort()
-        return held
+        return by_broker
 
     def even_bytes(self) -> int:
-        """By the largest partition that neither has too much of; else the smallest that helps."""
+        """Move replicas to balance the brokers' disk usage, and return the number of moves.
+
+        Each move takes the largest partition that overshoots neither broker's share, or else the
+        smallest that helps.
+        """
         shares, slack = self._fair(sum(self.bytes.values()), LITTLE)
-        held = self._held()
+        by_broker = self._held()
 
         def move(source: int, target: int, half: float) -> bool:
             if not (candidates := self._candidates(source, target)):
                 return False
             excess = self.bytes[source] - shares[source]
             lack = shares[target] - self.bytes[target]
-            items = held[source]
+            items = by_broker[source]
             fits = bisect_right(items, min(excess, lack), key=lambda item: item[0])
             for at in (*range(fits - 1, -1, -1), *range(fits, len(items))):
                 size, name = items[at]
                 if size > half:
                     return False
                 if size and name in candidates and self._may_go(name, source, target):
-                    insort(held[target], items.pop(at))
+                    insort(by_broker[target], items.pop(at))
                     self._put(name, source, target)
                     return True
             return False
@@ -268,22 +289,24 @@ class _Placing:
         return _level(self.bytes, shares, slack, move)
 
     def even_count(self) -> int:
-        """By the smallest partitions."""
+        """Move the smallest partitions to balance replica counts, and return the number
+        of moves.
+        """
         shares, slack = self._fair(sum(self.bytes.values()), LITTLE)
-        held = self._held()
+        by_broker = self._held()
 
         def move(source: int, target: int, half: float) -> bool:
             candidates = self._candidates(source, target)
             if half < _WORTH_ONE or not candidates:
                 return False
-            for at, (size, name) in enumerate(held[source]):
+            for at, (size, name) in enumerate(by_broker[source]):
                 if (
                     self.bytes[target] + size > shares[target] + slack[target]
                     or self.bytes[source] - size < shares[source] - slack[source]
                 ) and size:
                     return False
                 if name in candidates and self._may_go(name, source, target):
-                    insort(held[target], held[source].pop(at))
+                    insort(by_broker[target], by_broker[source].pop(at))
                     self._put(name, source, target)
                     return True
             return False
@@ -291,23 +314,24 @@ class _Placing:
         return _level(self.count, *self._fair(sum(self.count.values()), 1), move)
 
     def even_leaders(self) -> int:
-        held: dict[int, list[Name]] = {id_: [] for id_ in self.brokers}
+        """Reorder replicas to balance the preferred leaders, and return the number of changes."""
+        led_by: dict[int, list[Name]] = {id_: [] for id_ in self.brokers}
         leading = dict.fromkeys(self.brokers, 0)
         for name, replicas in self.replicas.items():
-            if replicas and replicas[0] in held:
+            if replicas and replicas[0] in led_by:
                 leading[replicas[0]] += 1
                 if name.topic not in self.stay:
-                    held[replicas[0]].append(name)
+                    led_by[replicas[0]].append(name)
 
         def move(source: int, target: int, half: float) -> bool:
             if half < _WORTH_ONE:
                 return False
-            for at, name in enumerate(held[source]):
+            for at, name in enumerate(led_by[source]):
                 replicas = self.replicas[name]
                 if target in replicas:
                     other = replicas.index(target)
                     replicas[0], replicas[other] = replicas[other], replicas[0]
-                    held[target].append(held[source].pop(at))
+                    led_by[target].append(led_by[source].pop(at))
                     leading[source] -= 1
                     leading[target] += 1
                     return True
@@ -319,16 +343,15 @@ class _Placing:
 def _level(
     has: Mapping[int, int], shares: Mapping[int, float], slack: Mapping[int, float], move: Move
 ) -> int:
-    """From who has most too much to who has most too little, until each has its share or nothing
-    more can go.
+    """Call *move* from the most to the least loaded broker until all are balanced or nothing moves.
 
-    :param has: changes with each move.
-    :return: how often something moved.
+    :param has: each broker's load, which *move* updates.
+    :return: the number of moves.
     """
     changes = dict.fromkeys(shares, 0)
     tried: dict[tuple[int, int], tuple[int, int]] = {}
 
-    def one() -> bool:
+    def try_one_move() -> bool:
         excess = {id_: has[id_] - share for id_, share in shares.items()}
         order = sorted(excess, key=lambda id_: (excess[id_], id_))
         for target in order:
@@ -338,18 +361,18 @@ def _level(
                     break
                 if excess[source] <= slack[source] and -excess[target] <= slack[target]:
                     break
-                now = changes[source], changes[target]
-                if tried.get((source, target)) == now:
+                versions = changes[source], changes[target]
+                if tried.get((source, target)) == versions:
                     continue
                 if move(source, target, half):
                     changes[source] += 1
                     changes[target] += 1
                     return True
-                tried[source, target] = now
+                tried[source, target] = versions
         return False
 
     moved = 0
-    while one():
+    while try_one_move():
         moved += 1
     return moved
 
@@ -357,26 +380,28 @@ def _level(
 def on_disks(
     disks: Sequence[Folder], new: Mapping[Name, int], gone: Collection[Name] = ()
 ) -> dict[Name, str]:
-    """On which of a broker's disks new copies go, and copies that go to another disk.
+    """Return the log directory for each new replica of a broker, and for each that changes disks.
 
-    :param new: their bytes.
-    :param gone: copies that leave the broker.
+    :param new: the size in bytes of each incoming replica.
+    :param gone: the replicas that leave the broker.
     """
     disks = sorted(disks, key=lambda disk: disk.path)
-    there = {
+    existing = {
         Name(*key): Copies((at,), size)
         for at, disk in enumerate(disks)
         for key, size in disk.partitions.items()
         if key not in gone
     }
-    comes = {name: Copies((), size) for name, size in new.items()}
-    placing = _Placing(there | comes, {at: Broker(disk.total) for at, disk in enumerate(disks)})
+    incoming = {name: Copies((), size) for name, size in new.items()}
+    planner = _Placing(
+        existing | incoming, {at: Broker(disk.total) for at, disk in enumerate(disks)}
+    )
     for name in sorted(new, key=lambda name: (-new[name], name)):
-        full = [(placing.bytes[at] + new[name]) / disk.total for at, disk in enumerate(disks)]
-        placing._put(name, None, full.index(min(full)))
-    placing.even_bytes()
+        usage = [(planner.bytes[at] + new[name]) / disk.total for at, disk in enumerate(disks)]
+        planner._put(name, None, usage.index(min(usage)))
+    planner.even_bytes()
     return {
         name: disks[at].path
-        for name, (at,) in placing.replicas.items()
-        if name in new or at not in there[name].replicas
+        for name, (at,) in planner.replicas.items()
+        if name in new or at not in existing[name].replicas
     }

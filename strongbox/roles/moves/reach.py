@@ -1,4 +1,4 @@
-"""Whether brokers reach one another, tried before any of them gets what others depend on."""
+"""Tests that all brokers can replicate from each other, before real partitions are moved."""
 
 from __future__ import annotations
 
@@ -27,9 +27,9 @@ from strongbox.roles.moves.plan import Name
 from strongbox.roles.moves.work import patiently
 
 _TIMEOUT_MS = 20_000
-_TRY_S, _GOES_S = 60.0, 10.0  # a copy of nothing takes a moment
-_NEVER = 73  # an error
-# In versions that Kafka 2.4 knows.
+_TRY_S, _GOES_S = 60.0, 10.0  # an empty partition replicates in a moment
+_NEVER = 73  # a Kafka error code
+# Request versions that Kafka 2.4 supports.
 _CREATE = replace(CREATE_TOPICS, version=5)
 _DELETE = Api(
     20, 4, "names:[string] timeout_ms:int32", f"{DELAY} items:[name:string error:int16]",
@@ -38,29 +38,33 @@ _DELETE = Api(
 
 
 def reach(relay: Relay, wanted: Wanted) -> Iterator[str]:
-    """Has every broker copy a partition from every other one.
+    """Have every broker replicate an empty test partition from every other broker.
 
-    :raises FrameError: with those that do not reach one another.
+    :raises FrameError: naming the brokers that cannot reach each other.
     """
-    seen = patiently(partial(look, relay))
-    ask, addresses, ids = relay.to(seen.controller), seen.addresses, sorted(seen.addresses)
-    _take_out(ask, *seen.tries)
+    observed = patiently(partial(look, relay))
+    ask, addresses, ids = (
+        relay.to(observed.controller),
+        observed.addresses,
+        sorted(observed.addresses),
+    )
+    _take_out(ask, *observed.tries)
     topic = f"{TRIED}{time.time():.0f}"
-    _delete(ask, topic)  # only to see whether that can be
+    _delete(ask, topic)  # only to test that topic deletion is enabled
     placed = [(at, [id_]) for at, id_ in enumerate(ids)]
     for item in _CREATE(ask, [(topic, -1, -1, placed, [])], _TIMEOUT_MS, False)["items"]:
         if problem := refusal(item, f" for topic {topic}"):
             raise problem
-    # Who leads one is its first copy; all others fetch from there.
+    # The first replica leads each partition; all other brokers fetch from it.
     goal = {Name(topic, at): (id_, *({*ids} - {id_})) for at, id_ in enumerate(ids)}
     patiently(lambda: brokers.reassign(ask, goal))
-    ends = time.monotonic() + _TRY_S
-    while apart := _apart(ask, topic, ids):
-        if time.monotonic() > ends:
+    deadline = time.monotonic() + _TRY_S
+    while unreachable := _apart(ask, topic, ids):
+        if time.monotonic() > deadline:
             raise FrameError(
                 "; ".join(
                     f"{wanted.called(others)} cannot reach {addresses[id_]}"
-                    for id_, others in apart.items()
+                    for id_, others in unreachable.items()
                 )
                 + ": check DNS and the firewall on these brokers, and run again"
             )
@@ -70,14 +74,17 @@ def reach(relay: Relay, wanted: Wanted) -> Iterator[str]:
 
 
 def _take_out(ask: Ask, *topics: str) -> None:
-    """Deletes them. Kafka may do it later, when a broker of theirs comes back."""
-    ends = time.monotonic() + _GOES_S
-    while time.monotonic() < ends:
-        there = metadata(ask(describe_cluster(topics))).partitions
-        if not there:
+    """Cancel the topics' reassignments and delete the topics, waiting briefly until they are gone.
+
+    Kafka may delete them only later, when one of their brokers comes back.
+    """
+    deadline = time.monotonic() + _GOES_S
+    while time.monotonic() < deadline:
+        remaining = metadata(ask(describe_cluster(topics))).partitions
+        if not remaining:
             return
-        # A topic that moves is not deleted.
-        brokers.reassign(ask, {Name(item.topic, item.number): None for item in there})
+        # Kafka does not delete a topic while it is being reassigned.
+        brokers.reassign(ask, {Name(item.topic, item.number): None for item in remaining})
         _delete(ask, *topics)
         gevent.sleep(1)
 
@@ -91,7 +98,9 @@ def _delete(ask: Ask, *topics: str) -> None:
 
 
 def _apart(ask: Ask, topic: str, ids: list[int]) -> dict[int, list[int]]:
-    """Who does not follow whom."""
-    there = {item.number: item.isr for item in metadata(ask(describe_cluster([topic]))).partitions}
-    found = {id_: sorted({*ids} - {*there.get(at, ())}) for at, id_ in enumerate(ids)}
-    return {id_: others for id_, others in found.items() if others}
+    """Return, by leader, the brokers that are not in the ISR of its test partition."""
+    isr_by_partition = {
+        item.number: item.isr for item in metadata(ask(describe_cluster([topic]))).partitions
+    }
+    missing = {id_: sorted({*ids} - {*isr_by_partition.get(at, ())}) for at, id_ in enumerate(ids)}
+    return {id_: others for id_, others in missing.items() if others}

@@ -1,4 +1,4 @@
-"""What one run of ``deploys/move_partitions.py`` is asked for."""
+"""The settings for one run of ``deploys/move_partitions.py``."""
 
 from __future__ import annotations
 

@@ -1,0 +1,1 @@
+"""Installs operating system updates, reboots hosts, and checks for overdue security updates."""

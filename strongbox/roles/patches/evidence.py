@@ -1,4 +1,4 @@
-"""What a verification says of a host's updates: from what `deploys/patch_hosts.py` asks too."""
+"""Checks a host for overdue security updates, with the probe that patching also uses."""
 
 from __future__ import annotations
 
@@ -13,10 +13,11 @@ from strongbox.roles.patches.facts import Updates, UpdatesState
 
 
 class Missing:
-    """
-    :param java: the launcher of the host's service.
-    :param days: for which an update may be missing.
-    :param before: what the report before said of it.
+    """The check that no security update has been pending on a host for too long.
+
+    :param java: the Java launcher of the host's service.
+    :param days: how long an update may be pending.
+    :param before: returns this check's text for the host from the previous report.
     """
 
     def __init__(
@@ -31,14 +32,20 @@ class Missing:
         return known(recall(question, self.name), f"the pending updates of {self.name}")
 
     def since(self) -> dict[datetime.date, list[str]]:
+        """Return the pending security updates, grouped by the date on which they were first
+        reported.
+        """
         today = datetime.datetime.now(datetime.UTC).date()
         return plan.missing(self.updates().for_security, self.before(), today)
 
     def wrong(self) -> list[str]:
-        """:raises CouldNotLook: when not all updates are known, and no known one is late."""
-        found, today = self.since(), datetime.datetime.now(datetime.UTC).date()
-        if any((today - day).days > self.days for day in found):
-            return [f"not installed within {self.days} days: {plan.told(found)}"]
+        """Return a finding if a security update has been pending for longer than allowed.
+
+        :raises CouldNotLook: if no known update is overdue, but the list may be incomplete.
+        """
+        pending, today = self.since(), datetime.datetime.now(datetime.UTC).date()
+        if any((today - day).days > self.days for day in pending):
+            return [f"not installed within {self.days} days: {plan.told(pending)}"]
         if problem := self.updates().problem:
             raise CouldNotLook(
                 f"the list of pending updates may be incomplete: {problem}; check that the host "

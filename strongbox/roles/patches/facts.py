@@ -1,4 +1,4 @@
-"""What a host says of its distribution's updates."""
+"""Queries a host for its pending operating system updates."""
 
 from __future__ import annotations
 
@@ -19,13 +19,14 @@ _LIMIT_S = 1800
 
 @dataclass(frozen=True)
 class Updates:
-    """
-    :param packages: that can be installed in a newer version, or come with one.
-    :param java: the one that the service runs with is among them.
-    :param kernel: the newest one that is installed, when another runs.
-    :param stale: the service runs with libraries that were replaced since.
-    :param problem: why not all updates may be known.
-    :param security: updates that may close a vulnerability, None where none is marked.
+    """A host's pending package updates, and whether it needs a reboot or a service restart.
+
+    :param packages: the packages that an upgrade would update or newly install.
+    :param java: the service's Java is among these packages.
+    :param kernel: the newest installed kernel, if it is not the running one.
+    :param stale: the service has libraries loaded that have since been replaced.
+    :param problem: why the list of updates may be incomplete.
+    :param security: the security updates; None if the repositories do not mark them.
     """
 
     packages: Sequence[str] = ()
@@ -37,21 +38,22 @@ class Updates:
 
     @property
     def for_security(self) -> Sequence[str]:
-        """Where nobody says which do, all may close a vulnerability."""
+        """The security updates; all updates if the repositories do not mark them."""
         return self.packages if self.security is None else self.security
 
 
 class UpdatesState(Fact[Updates]):
-    """
-    + java: the launcher
-    + unit: the host's service
-    + manager: of its packages; empty when it does not matter which there are
+    """The pyinfra fact that reports a host's pending updates.
+
+    + java: the Java launcher
+    + unit: the host's systemd service
+    + manager: the package manager; empty to skip listing packages
     """
 
     @override
     def command(self, java: str, unit: str, manager: str) -> StringCommand:
-        words = (unit, manager, java) if manager else (unit,)
-        return StringCommand(f"{programs.command(_PROGRAM, _LIMIT_S, *words)} && echo {END}")
+        argv = (unit, manager, java) if manager else (unit,)
+        return StringCommand(f"{programs.command(_PROGRAM, _LIMIT_S, *argv)} && echo {END}")
 
     def read(self, lines: list[str]) -> Updates:
         return Updates(**json.loads(lines[0]))

@@ -1,4 +1,4 @@
-"""Installs the distribution's updates, and reboots."""
+"""The pyinfra operations that install operating system updates and reboot hosts."""
 
 from __future__ import annotations
 
@@ -31,17 +31,18 @@ from strongbox.roles.common.rounds import Rounds
 from strongbox.roles.common.text import few
 from strongbox.roles.patches.facts import Updates, UpdatesState
 
-_BOOTS_S, _AGAIN_S = 1800.0, 3.0  # a large machine checks its memory first
+_BOOTS_S, _AGAIN_S = 1800.0, 3.0  # large machines test their memory before they boot
 
 
 @dataclass(frozen=True)
 class PatchedHost:
-    """
-    :param unit: of its service.
-    :param reboot: whatever kernel runs.
-    :param gate: raises when the cluster cannot spare the service now.
-    :param check: raises when it never could, while the run is planned.
-    :param opens: proves that the host's volumes can be opened again.
+    """A host to patch, with the safety checks for stopping its service.
+
+    :param unit: the host's systemd service.
+    :param reboot: reboot even if the newest kernel is running.
+    :param gate: raises if the service cannot be stopped safely now.
+    :param check: raises, during planning, if the service can never be stopped safely.
+    :param opens: proves that the host's volumes can be unlocked again after a reboot.
     """
 
     unit: str
@@ -52,79 +53,84 @@ class PatchedHost:
     opens: Callable[[], Commands]
 
     def updates(self, whole: bool = True) -> Updates:
-        """As the host tells them now.
+        """Query the host for its pending updates now, without the cache.
 
-        :param whole: also which packages there are, which takes a while.
+        :param whole: also list the packages, which takes a while.
         """
         manager = system().manager.name if whole else ""
-        asked = Question(UpdatesState, {"java": self.java, "unit": self.unit, "manager": manager})
-        return known(ask(asked, host.name), "the pending updates")
+        probe = Question(UpdatesState, {"java": self.java, "unit": self.unit, "manager": manager})
+        return known(ask(probe, host.name), "the pending updates")
 
 
 def _planned(node: PatchedHost) -> Updates:
+    """Return the host's pending updates as of planning; queried once per run."""
     return once(f"updates of {host.name}", node.updates)
 
 
 def _reboots(node: PatchedHost, found: Updates) -> bool:
-    news = any(map(system().manager.kernels.match, found.packages))
-    return bool(node.reboot or found.kernel or news)
+    has_kernel_update = any(map(system().manager.kernels.match, found.packages))
+    return bool(node.reboot or found.kernel or has_kernel_update)
 
 
 def patch(node: PatchedHost) -> None:
-    """Called by every host, before any is changed: refuses what never can be done."""
-    found = _planned(node)
-    if _reboots(node, found) or found.java or found.stale:
+    """Refuse the run if patching must stop a service that can never be stopped safely.
+
+    Call on every host, before any host is changed.
+    """
+    updates = _planned(node)
+    if _reboots(node, updates) or updates.java or updates.stale:
         node.check()
 
 
 @operation()
 def patched(node: PatchedHost) -> Commands:
-    """
-    Installs all updates of one host, and reboots it where another kernel is to run.
+    """Install all updates on one host, and reboot it if there is a new kernel.
 
-    Its service is stopped for a reboot, and when its Java or libraries change. Afterwards volumes
-    are closed and the service may be down.
+    The service is stopped for a reboot, and if its Java or libraries change. Afterwards the volumes
+    may be closed and the service may be down.
 
-    + node: what is known of the host
+    + node: the host and its safety checks
     """
-    found = _planned(node)
-    if showing_changes() and found.problem:
-        host.log(f"the list of pending updates may be incomplete: {found.problem}", logger.warning)
-    reboots = _reboots(node, found)
-    if not (found.packages or reboots or found.stale):
+    planned = _planned(node)
+    if showing_changes() and planned.problem:
+        host.log(
+            f"the list of pending updates may be incomplete: {planned.problem}", logger.warning
+        )
+    reboots = _reboots(node, planned)
+    if not (planned.packages or reboots or planned.stale):
         host.noop("it is up to date")
         return
-    if found.packages:
-        changing(f"update {few(found.packages)}")
+    if planned.packages:
+        changing(f"update {few(planned.packages)}")
     if reboots:
-        changing(f"reboot{f' into {found.kernel}' if found.kernel else ''}")
-    elif found.java or found.stale:
+        changing(f"reboot{f' into {planned.kernel}' if planned.kernel else ''}")
+    elif planned.java or planned.stale:
         changing(f"restart {node.unit}: its Java or libraries changed")
     if not state.is_executing:
-        yield StringCommand("true")  # that something changes is all that planning needs to know
+        yield StringCommand("true")  # planning only needs to know that something changes
         return
     manager = system().manager
     stop, is_java = StringCommand(f"systemctl stop {node.unit}.service"), False
-    if found.packages:
-        # While the service runs, as this may take long, or fail.
+    if planned.packages:
+        # Download while the service still runs, as this may take long or fail.
         yield StringCommand(manager.fetch_updates())
-        # There may be others than there were when the run began.
-        now = node.updates()
-        reboots = reboots or _reboots(node, now)
-        if is_java := found.java or now.java:
-            if reboots:  # a service that could not come back is not stopped
+        # The pending updates may have changed since the run began.
+        current = node.updates()
+        reboots = reboots or _reboots(node, current)
+        if is_java := planned.java or current.java:
+            if reboots:  # do not stop a service whose volumes would stay locked
                 yield from node.opens()
             node.gate()  # last, as a key service may take long to answer
             yield stop
         yield StringCommand(manager.update())
-    now = node.updates(whole=False)
-    if reboots or now.kernel:
+    current = node.updates(whole=False)
+    if reboots or current.kernel:
         yield from node.opens()
         if not is_java:
             node.gate()
         yield stop
         yield FunctionCommand(_reboot, (), {})
-    elif now.stale:
+    elif current.stale:
         node.gate()
         yield stop
 
@@ -133,13 +139,12 @@ def patched(node: PatchedHost) -> Commands:
 def patched_in_batch(
     node: PatchedHost, rounds: Rounds, step: int, resume: Callable[[], Commands]
 ) -> Commands:
-    """
-    Does the same as `patched`, together with the other hosts of the batch.
+    """Install updates and reboot as `patched` does, together with the other hosts of a batch.
 
     Each host resumes its service within this step. A failure on one host ends the run after the
     step, and must not leave the others down.
 
-    + step: of the rounds
+    + step: the number of the batch in *rounds*
     + resume: opens the volumes, starts the service and waits until it is ready
     """
     if host.name not in rounds.batch(step):
@@ -155,19 +160,21 @@ def patched_in_batch(
 
 
 def _reboot(state: Any, host: Any) -> bool:
-    """For FunctionCommand: pyinfra passes hosts to functions whose arguments have these names, and
-    takes False for a failure."""
-    before, ends = _boot(host), time.monotonic() + _BOOTS_S
-    if not before:
+    """Reboot the host, wait until SSH works again, and resume the session; return False on failure.
+
+    For FunctionCommand: pyinfra passes ``state`` and ``host`` by these names.
+    """
+    old_boot_id, deadline = _boot(host), time.monotonic() + _BOOTS_S
+    if not old_boot_id:
         host.log("the host does not respond, so it was not rebooted: run again", logger.error)
         return False
     _run(host, "systemctl reboot")
-    while time.monotonic() < ends:
+    while time.monotonic() < deadline:
         gevent.sleep(_AGAIN_S)
         host.connector.disconnect()
         host.connected = False
         host.connect(show_errors=False)
-        if host.connected and _boot(host) not in ("", before):
+        if host.connected and _boot(host) not in ("", old_boot_id):
             try:
                 session.resume(host)
             except PyinfraError as error:
@@ -183,7 +190,7 @@ def _reboot(state: Any, host: Any) -> bool:
 
 
 def _boot(host: Any) -> str:
-    """A text that is another one after each boot; empty when it cannot be read."""
+    """Return the kernel's boot ID, which changes with each boot; empty if it cannot be read."""
     return _run(host, "cat /proc/sys/kernel/random/boot_id")
 
 

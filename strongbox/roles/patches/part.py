@@ -1,4 +1,4 @@
-"""What updates add to a host: a claim about those that it lacks."""
+"""Registers the check for overdue security updates."""
 
 from __future__ import annotations
 
@@ -18,6 +18,8 @@ UPDATES = Check(
 
 
 class Patches(Part):
+    """Adds the check for overdue security updates to each host, if patch_within_days is set."""
+
     checks = (UPDATES,)
 
     @property
@@ -25,7 +27,7 @@ class Patches(Part):
         days = self.here.node.patch.within_days
         if days:
             before = partial(self.here.said_before, UPDATES.id)
-            asked = Missing(self.here.name, self.here.java, self.here.node.unit, days, before)
-            yield RoleClaim(UPDATES, asked.wrong, asked.seen)
+            check = Missing(self.here.name, self.here.java, self.here.node.unit, days, before)
+            yield RoleClaim(UPDATES, check.wrong, check.seen)
         else:
             yield switched_off(UPDATES, "patch_within_days is not set")

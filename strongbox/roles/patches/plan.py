@@ -1,4 +1,4 @@
-"""Since when updates are missing: as the reports before said. Pure."""
+"""Works out from earlier reports since when each update has been pending. Pure."""
 
 from __future__ import annotations
 
@@ -12,20 +12,21 @@ _SINCE = re.compile(r"missing since (\d{4}-\d\d-\d\d): ([^;]+)")
 def missing(
     updates: Iterable[str], before: Sequence[str], today: datetime.date
 ) -> dict[datetime.date, list[str]]:
-    """Packages by the day of the first report that names them.
+    """Group pending packages by the date of the first report that named them.
 
-    :param before: what the latest report that could tell has said of the host, in `told`'s words.
+    :param before: the host's text from the latest report with a result, in the format of `told`.
     """
-    known = {
+    first_reported = {
         name: datetime.date.fromisoformat(day)
         for day, names in _SINCE.findall("; ".join(before))
         for name in names.split(", ")
     }
-    found: dict[datetime.date, list[str]] = {}
+    by_date: dict[datetime.date, list[str]] = {}
     for name in sorted(updates):
-        found.setdefault(known.get(name, today), []).append(name)
-    return dict(sorted(found.items()))
+        by_date.setdefault(first_reported.get(name, today), []).append(name)
+    return dict(sorted(by_date.items()))
 
 
 def told(found: Mapping[datetime.date, Sequence[str]]) -> str:
+    """Format pending packages by date for a report. `missing` parses this text in later runs."""
     return "; ".join(f"missing since {day}: {', '.join(names)}" for day, names in found.items())

@@ -1,4 +1,4 @@
-"""How soon updates are installed, and what one run of ``deploys/patch_hosts.py`` is asked for."""
+"""The deadline for security updates, and the settings for a run of ``deploys/patch_hosts.py``."""
 
 from __future__ import annotations
 

@@ -1,0 +1,1 @@
+"""The ZooKeeper role: settings, configuration files, starts and rolling restarts."""

@@ -1,4 +1,4 @@
-"""What a ZooKeeper host is asked."""
+"""Builds the probe for the state of a ZooKeeper server."""
 
 from __future__ import annotations
 
@@ -10,7 +10,7 @@ from strongbox.roles.zookeeper.host.member import member
 
 
 def member_question(node: ZookeeperHost) -> Question[SeenMember]:
-    """The unit's state, and the server's own words."""
+    """Return the probe for a server's unit state, files, and ``srvr`` and ``mntr`` output."""
     layout = node.layout
     return question(
         member,

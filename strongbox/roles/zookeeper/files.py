@@ -1,6 +1,6 @@
-"""What lies on a ZooKeeper host: folders, configuration and unit, rendered from its settings.
+"""Renders a ZooKeeper server's files and the shell commands that query it. Pure.
 
-Pure: no pyinfra, no host. The key and trust stores are the tls role's; here are only their paths.
+The tls role writes the keystores and truststores; this module only knows their paths.
 """
 
 from __future__ import annotations
@@ -27,7 +27,7 @@ UNIT = "/etc/systemd/system/zookeeper.service"
 STORE = "server"
 
 _TEMPLATES = templates(Path(__file__).parent / "templates")
-# Longer than any answer of a server that is well, shorter than an operator's patience.
+# A healthy server answers well within this time.
 _ANSWER_S = 5
 _WORTH_READING = (
     "^(Zookeeper version|Mode|This ZooKeeper"
@@ -36,12 +36,17 @@ _WORTH_READING = (
 
 
 class Layout(Folders):
+    """The directories of the ZooKeeper service."""
+
     service = USER
 
 
 @dataclass(frozen=True, kw_only=True)
 class ZookeeperHost(JavaHost):
-    """``members`` are the host names of the whole ensemble by id, this host's included."""
+    """Everything that is needed to configure one ZooKeeper server.
+
+    ``members`` maps the ID of every server in the ensemble, this one included, to its host name.
+    """
 
     folders = Layout
     settings: ZookeeperSettings
@@ -54,18 +59,21 @@ class ZookeeperHost(JavaHost):
 
 
 def wanted(host: ZookeeperHost) -> list[ManagedDirectory | ManagedFile]:
-    """Folders and files in the order in which they must be written."""
+    """Return a server's directories and files, in the order in which they must be written."""
     return [*host.layout.directories(), *_service(host)[0]]
 
 
 def started_with(host: ZookeeperHost) -> dict[str, str]:
-    """See `Rendered.service`."""
+    """Return the digests that an up-to-date server recorded at its start; see
+    `Rendered.service`.
+    """
     return _service(host)[1]
 
 
 def _service(host: ZookeeperHost) -> tuple[list[ManagedFile], dict[str, str]]:
-    words = {"store_type": store_type(host.store), "writable": [host.layout.root]}
-    rendered = Rendered(host, _TEMPLATES, words)
+    """Return the files whose change needs a restart, and the digests to be recorded at a start."""
+    template_vars = {"store_type": store_type(host.store), "writable": [host.layout.root]}
+    rendered = Rendered(host, _TEMPLATES, template_vars)
     myid = f"{host.settings.id}\n".encode()
     return rendered.service(
         ManagedFile(f"{host.layout.data}/myid", myid, USER, USER, "600"),
@@ -74,34 +82,36 @@ def _service(host: ZookeeperHost) -> tuple[list[ManagedFile], dict[str, str]]:
 
 
 def four_letter_command(host: ZookeeperHost, *words: str) -> str:
-    """Shell command, for root, that prints the server's answers to ``srvr`` and ``mntr``, or one.
+    """Return a root shell command that sends four-letter words, by default ``srvr`` and ``mntr``.
 
-    It asks over TLS 1.3 with the server's own certificate and verifies the server's name. It ends
-    within 5 seconds for each word, prints nothing when there is no valid answer, and of the
-    answers only the lines that `roles.zookeeper.plan.parse` reads.
+    It connects over TLS 1.3 with the server's own certificate, and verifies the server's name. It
+    takes at most 5 seconds per word, and prints only the lines that `roles.zookeeper.plan.parse`
+    reads: nothing if there is no valid response.
     """
     name, port, store = host.common.hostname, host.settings.client_port, host.store
     words = words or ("srvr", "mntr")
-    ask = (
+    s_client = (
         f"timeout {_ANSWER_S} openssl s_client -connect {name}:{port} -servername {name} -tls1_3 "
         f"-verify_return_error -verify_hostname {name} -verify_quiet -quiet"
     )
-    # mntr prints hundreds of counters; these say who leads and who is in step.
+    # mntr prints hundreds of counters; these show the leader and the synced followers.
     keep = f"grep -aE '{_WORTH_READING}'"
-    ask += f" -cert {store.keystore} -key {store.keystore}"
-    told = f"echo $w | {ask} -CAfile {store.truststore} 2>/dev/null"
+    s_client += f" -cert {store.keystore} -key {store.keystore}"
+    query = f"echo $w | {s_client} -CAfile {store.truststore} 2>/dev/null"
     if store.password:
-        # s_client reads no PKCS#12 truststore, so the authorities come through a pipe, never a
-        # file. The password is read by openssl itself.
+        # s_client cannot read a PKCS#12 truststore, so the CAs are piped in, never written to a
+        # file. openssl reads the password file itself.
         secret = f"file:{store.password}"
         trusted = f"openssl pkcs12 -in {store.truststore} -nokeys -passin {secret} 2>/dev/null"
-        told = f"echo $w | {ask} -pass {secret} -CAfile /dev/fd/3 2>/dev/null"
-        told = f"{trusted} | {{ exec 3<&0; {told}; }}"
-    return f"for w in {' '.join(words)}; do {told}; done | {keep}"
+        query = f"echo $w | {s_client} -pass {secret} -CAfile /dev/fd/3 2>/dev/null"
+        query = f"{trusted} | {{ exec 3<&0; {query}; }}"
+    return f"for w in {' '.join(words)}; do {query}; done | {keep}"
 
 
 def ready_command(host: ZookeeperHost) -> str:
-    """Shell command, for root, that succeeds once the server serves as a member of the quorum."""
+    """Return a root shell command that succeeds once the server serves as a member of the
+    quorum.
+    """
     serving = "grep -qE '^Mode: (leader|follower|standalone)$'"
     listens = listens_command(host.settings.client_port)
     return f"{listens} && {{ {four_letter_command(host, 'srvr')}; }} | {serving}"

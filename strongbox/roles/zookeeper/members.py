@@ -1,7 +1,7 @@
-"""What may not change while the ensemble runs: its ports, its servers' ids and who is a member.
+"""Detects changes to ports, server IDs and membership that a running ensemble cannot survive.
 
-Pure: compares what is declared with what lies on the hosts. A changed file is no proof of what the
-process was started with, so a server that runs as declared is never held against the run.
+Pure: compares the declaration with the files on the hosts. A file does not prove what the process
+was started with, so a server that runs with the declared configuration is never reported.
 """
 
 from __future__ import annotations
@@ -23,36 +23,37 @@ def problems(
     declared: Mapping[str, ZookeeperSettings],
     states: Mapping[str, ServerState],
 ) -> list[str]:
-    """Changes that the ensemble would not survive while any of its servers runs, one line each.
+    """Return one message per declared change that is unsafe while any ZooKeeper server runs.
 
-    Servers that are all stopped may change everything: they find each other by the new files.
+    If all servers are stopped, anything may change: they find each other through the new files.
     """
     if not any(item.running for item in seen.values()):
         return []
-    # The ids and ports it knows are the declared ones, so who differs comes back to it.
+    # The leader runs with the declared IDs and ports, so servers that differ are being corrected to
+    # match it.
     if any(state.role is Role.LEADER and state.as_declared for state in states.values()):
         return []
     differing = {name: item for name, item in sorted(seen.items()) if not states[name].as_declared}
-    found = _ports(differing, declared)
+    messages = _ports(differing, declared)
     for name, item in differing.items():
         new, old = declared[name].id, item.id
         if item.has_data and old not in (None, new):
-            found.append(
+            messages.append(
                 f"{name}: zookeeper_id is {new}, but the host has the data of server {old}, and "
                 f"the other servers would not count its vote. Set it back to {old}. To renumber "
                 f"the servers, {_STOP}. If the data is from another ensemble, stop ZooKeeper on "
                 "this host and remove version-2 from its data folder: it then syncs from the other "
                 "servers"
             )
-    return found + _gone(seen, differing, declared)
+    return messages + _gone(seen, differing, declared)
 
 
 def _ports(seen: Mapping[str, SeenMember], declared: Mapping[str, ZookeeperSettings]) -> list[str]:
-    """One line for each changed port, with all members that have another."""
+    """Return one message per changed port, naming the servers whose zoo.cfg has the old value."""
     changed: dict[tuple[str, int, int], set[str]] = {}
-    for name, item in seen.items():
-        pairs = [("client_port", item.client_port)]
-        for peer in item.peers.values():
+    for name, observed in seen.items():
+        pairs = [("client_port", observed.client_port)]
+        for peer in observed.peers.values():
             pairs += [("quorum_port", peer.quorum_port), ("election_port", peer.election_port)]
         for key, present in pairs:
             new = getattr(declared[name], key)
@@ -71,19 +72,25 @@ def _gone(
     differing: Mapping[str, SeenMember],
     declared: Mapping[str, ZookeeperSettings],
 ) -> list[str]:
-    """Members that the running servers count and the inventory no longer has."""
-    known = {number: peer for item in differing.values() for number, peer in item.peers.items()}
-    new = sorted(name for name, item in declared.items() if known and item.id not in known)
-    # A server whose id was changed in place is told so by its own line.
-    there = {item.id for item in declared.values()} | {
+    """Return one message per server that is still in zoo.cfg, but no longer in the inventory."""
+    configured_peers = {
+        number: peer for item in differing.values() for number, peer in item.peers.items()
+    }
+    new = sorted(
+        name
+        for name, item in declared.items()
+        if configured_peers and item.id not in configured_peers
+    )
+    # A server whose ID was changed in place gets its own message in `problems`.
+    present_ids = {item.id for item in declared.values()} | {
         item.id for item in seen.values() if item.has_data
     }
-    found = []
-    for number, peer in sorted(known.items()):
-        if number in there:
+    messages = []
+    for number, peer in sorted(configured_peers.items()):
+        if number in present_ids:
             continue
         if new:
-            found.append(
+            messages.append(
                 f"{new[0]}: zookeeper_id is {declared[new[0]].id}, but the ensemble still has "
                 f"server {number} ({peer.hostname}), which is not in the inventory, so a new "
                 "server would not become a voter. To replace a lost server, give the new host its "
@@ -91,10 +98,10 @@ def _gone(
                 "start again"
             )
         else:
-            found.append(
+            messages.append(
                 f"server {number} ({peer.hostname}) is not in the inventory, but is a member of "
                 "the running ensemble. Put it back. To shrink the ensemble, "
                 f"{_STOP.removesuffix(', and run again')}, disable it on the servers that leave "
                 "(sudo systemctl disable --now zookeeper), and run again"
             )
-    return found
+    return messages

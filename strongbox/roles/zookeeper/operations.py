@@ -1,4 +1,4 @@
-"""What is ZooKeeper's own in how its servers start, restart and take over certificates."""
+"""The ZooKeeper-specific steps of starts and restarts, and their health check."""
 
 from __future__ import annotations
 
@@ -14,6 +14,7 @@ Ensemble = Mapping[str, ZookeeperHost]
 
 
 def states_of(seen: Mapping[str, SeenMember], ensemble: Ensemble) -> dict[str, plan.ServerState]:
+    """Return each server's role and sync state, by host, from the probe results."""
     return {
         name: _state(item, ZOOKEEPER.outdated(item, ensemble[name])) for name, item in seen.items()
     }
@@ -26,19 +27,21 @@ def _state(seen: SeenMember, outdated: bool) -> plan.ServerState:
 
 
 def refused(names: Iterable[str], ensemble: Ensemble) -> list[str]:
-    """Why the ensemble cannot spare these members now; it can spare the others of them."""
-    seen = {member: ZOOKEEPER.observe(member, ensemble, now=True) for member in ensemble}
-    # A member that a run leaves out is down.
+    """Probe the ensemble now, and return a message for each named server that cannot stop
+    safely.
+    """
+    observed = {member: ZOOKEEPER.observe(member, ensemble, now=True) for member in ensemble}
+    # A server outside this run counts as down.
     present = {node.common.hostname for node in ensemble.values()}
     left_out = set(next(iter(ensemble.values())).members.values()) - present
-    states = dict.fromkeys(left_out, plan.DOWN) | states_of(seen, ensemble)
+    states = dict.fromkeys(left_out, plan.DOWN) | states_of(observed, ensemble)
     return [str(refusal) for name in names if (refusal := plan.gate(states, name))]
 
 
 def _leader(ensemble: Ensemble) -> str | None:
-    seen = {name: ZOOKEEPER.observe(name, ensemble) for name in ensemble}
+    observed = {name: ZOOKEEPER.observe(name, ensemble) for name in ensemble}
     leads = (plan.Role.LEADER, plan.Role.STANDALONE)
-    states = states_of(seen, ensemble)
+    states = states_of(observed, ensemble)
     return next((name for name, item in states.items() if item.role in leads), None)
 
 

@@ -1,6 +1,6 @@
-"""When one of the ensemble's servers may not start or restart, and who starts when others serve.
+"""Decides whether a ZooKeeper server may start or restart, and which ones start last.
 
-Pure: works on what the servers said of themselves.
+Pure: works on the servers' responses to ``srvr`` and ``mntr``.
 """
 
 from __future__ import annotations
@@ -14,6 +14,8 @@ from strongbox.roles.common.plan import Refusal, Start, majority
 
 
 class Role(Enum):
+    """A ZooKeeper server's role in the ensemble, or the way in which it is unavailable."""
+
     LEADER = "leader"
     FOLLOWER = "follower"
     STANDALONE = "standalone"
@@ -24,12 +26,14 @@ class Role(Enum):
 
 @dataclass(frozen=True)
 class ServerState:
-    """What one server said. ``synced`` is whether it has all that was committed.
+    """The quorum state that one ZooKeeper server reported.
 
-    ``synced_followers`` is the leader's count of followers that have a vote and are in step, and
-    ``non_voting`` of those that have none; ``quorum_size`` is the number of voters as the server
-    knows them. None when it did not say. ``as_declared`` is whether its process was started with
-    the configuration that is declared, so that it knows the declared members by their ids.
+    :param synced: whether it has all committed transactions.
+    :param synced_followers: the leader's count of synced voting followers; None if not reported.
+    :param quorum_size: the number of voters that the server knows; None if not reported.
+    :param non_voting: the leader's count of synced followers without a vote.
+    :param as_declared: whether the process was started with the declared configuration, and so
+        knows the declared members and IDs.
     """
 
     role: Role
@@ -45,9 +49,9 @@ SERVING = frozenset({Role.LEADER, Role.FOLLOWER, Role.STANDALONE})
 
 
 def parse(answer: str) -> ServerState:
-    """Reads the answers to ``srvr`` and ``mntr`` of a server whose unit is active.
+    """Parse a running server's responses to ``srvr`` and ``mntr``.
 
-    One that does not answer may be busy and a voter all the same, so it is not down.
+    A server that does not respond may be busy and still a voter, so it is silent rather than down.
     """
     if not answer.strip():
         return ServerState(Role.SILENT)
@@ -63,7 +67,7 @@ def parse(answer: str) -> ServerState:
         # A leader or follower passes discovery and synchronisation before it broadcasts.
         synced=role is Role.STANDALONE
         or values.get("zk_peer_state", "").rstrip().endswith("- broadcast"),
-        # ZooKeeper's first number counts those without a vote too.
+        # zk_synced_followers includes the followers without a vote.
         synced_followers=None if followers is None else followers - non_voting,
         quorum_size=_number(values.get("zk_quorum_size")),
         non_voting=non_voting,
@@ -88,9 +92,9 @@ class Reason(Enum):
 
 
 def gate(states: Mapping[str, ServerState], target: str) -> Refusal | None:
-    """Whether the ensemble can spare *target* now: None, or the reason why not.
+    """Return why stopping the server *target* now would endanger the quorum; None if it is safe.
 
-    :param states: of every server of the ensemble, read just before.
+    :param states: the current state of every server of the ensemble.
     """
     state = states[target]
     if state.role in (Role.DOWN, Role.NOT_SERVING):
@@ -98,10 +102,10 @@ def gate(states: Mapping[str, ServerState], target: str) -> Refusal | None:
     if larger := larger_ensemble(states, target):
         return larger
     if len(states) == 1:
-        return None  # There is nothing else to ask; the operator chose an ensemble of one.
+        return None  # An ensemble of one has no quorum to protect; the operator chose that.
     if alone := _runs_alone(states):
         return Refusal(target, Reason.RUNS_ALONE, alone)
-    leaders = [name for name, seen in states.items() if seen.role is Role.LEADER]
+    leaders = [name for name, server in states.items() if server.role is Role.LEADER]
     if not leaders:
         return Refusal(target, Reason.NO_LEADER, _summary(states))
     if len(leaders) > 1:
@@ -110,24 +114,26 @@ def gate(states: Mapping[str, ServerState], target: str) -> Refusal | None:
             Reason.TWO_LEADERS,
             f"{' and '.join(sorted(leaders))}; check for a network partition",
         )
-    # By the servers' own word, in the ensemble as it is declared.
+    # First count: by each server's own report, against the declared ensemble.
     synced = {
         name
-        for name, seen in states.items()
-        if seen.synced and seen.role in (Role.LEADER, Role.FOLLOWER)
+        for name, server in states.items()
+        if server.synced and server.role in (Role.LEADER, Role.FOLLOWER)
     }
     checks = [(len(synced - {target}), len(states))]
-    # By the leader's count, in the ensemble as it knows it: a smaller one while new members, that
-    # have no vote yet, are being added.
+    # Second count: by the leader's report, against the ensemble that it knows. That is smaller
+    # while new members, which have no vote yet, are being added.
     leader = states[leaders[0]]
-    counts = target == leaders[0] or _may_be_counted(states, synced, target, leader)
-    checks.append((1 + (leader.synced_followers or 0) - counts, leader.quorum_size or len(states)))
-    for left, voters in checks:
-        if left < majority(voters):
+    is_counted = target == leaders[0] or _may_be_counted(states, synced, target, leader)
+    checks.append(
+        (1 + (leader.synced_followers or 0) - is_counted, leader.quorum_size or len(states))
+    )
+    for remaining, voters in checks:
+        if remaining < majority(voters):
             return Refusal(
                 target,
                 Reason.TOO_FEW_SYNCED,
-                f"{left} would be left, {majority(voters)} of {voters} are needed; "
+                f"{remaining} would be left, {majority(voters)} of {voters} are needed; "
                 f"{_summary(states)}",
             )
     return None
@@ -136,31 +142,33 @@ def gate(states: Mapping[str, ServerState], target: str) -> Refusal | None:
 def _may_be_counted(
     states: Mapping[str, ServerState], synced: Set[str], target: str, leader: ServerState
 ) -> bool:
-    """Whether a follower may be among the voters in step that the leader counts.
+    """Return whether the follower *target* may be among the synced voters that the leader counts.
 
-    It counts them without naming them. So a follower is left out only when the others, by their
-    own word, explain the whole count.
+    The leader reports only a number. So a follower is ruled out only if the other followers' own
+    reports account for the whole count.
     """
-    voters, others = leader.synced_followers or 0, leader.non_voting
+    voters, non_voting = leader.synced_followers or 0, leader.non_voting
     followers = {name for name in synced if states[name].role is Role.FOLLOWER}
-    if voters + others != len(followers):
+    if voters + non_voting != len(followers):
         return True
     if target not in followers:
         return False
-    # Whoever was started with the members that the leader knows has a vote.
-    sure = {name for name in followers - {target} if states[name].as_declared}
-    without_vote = others and leader.as_declared and not states[target].as_declared
-    return not (without_vote and voters <= len(sure))
+    # A follower that was started with the same member list as the leader has a vote.
+    known_voters = {name for name in followers - {target} if states[name].as_declared}
+    without_vote = non_voting and leader.as_declared and not states[target].as_declared
+    return not (without_vote and voters <= len(known_voters))
 
 
 def larger_ensemble(
     states: Mapping[str, ServerState], target: str, verb: str = "restarted"
 ) -> Refusal | None:
-    """Refuses to change an ensemble that has servers which are not asked, as they would go on
-    without those that are: two ensembles, each with its own truth."""
+    """Return a refusal if the ensemble has voters or a leader outside *states*; else None.
+
+    Those servers would carry on without the changed ones, splitting the ensemble in two.
+    """
     leaders = [state for state in states.values() if state.role is Role.LEADER]
     followers = [state for state in states.values() if state.role is Role.FOLLOWER]
-    # A leader's list of voters is what counts; one that joins may be ahead of it.
+    # The leader's list of voters is authoritative; a joining server may have a newer one.
     voters = max((state.quorum_size or 0 for state in leaders or followers), default=0)
     if voters > len(states):
         return Refusal(
@@ -186,7 +194,9 @@ def larger_ensemble(
 
 
 def _runs_alone(states: Mapping[str, ServerState]) -> str:
-    """What to do about a server that was the whole ensemble until others were declared."""
+    """Return advice if a server runs standalone although more are declared; else an empty
+    string.
+    """
     alone = sorted(name for name, state in states.items() if state.role is Role.STANDALONE)
     if not alone or len(states) == 1:
         return ""
@@ -207,8 +217,11 @@ def _summary(states: Mapping[str, ServerState]) -> str:
 
 
 def to_start(state: ServerState, enabled: bool) -> Start:
-    """Before the rolling restarts: one that is silent and outdated may serve, so it is left to
-    them and their gate."""
+    """Return whether to start, restart, wait for or leave a server, before the rolling restart.
+
+    An outdated server that does not respond may still be serving, so it is left to the rolling
+    restart and its health check.
+    """
     if state.role is Role.DOWN:
         return Start.START
     if state.role is Role.NOT_SERVING:
@@ -224,19 +237,18 @@ def later(
     brokers_have_data: bool = False,
     size: int | None = None,
 ) -> list[str] | Refusal:
-    """Servers that start when the others serve; also when these run already, as they may need their
-    votes.
+    """Return the empty servers that start only once the others serve, or a refusal to start.
 
-    A server alone cannot serve, so servers are started together until there is a majority. While
-    the ensemble serves, one with an empty folder loads everything from the leader. But a majority
-    of empty servers would elect one of themselves and make the others throw their data away.
+    The others may already be running and still lack a majority. One server alone cannot serve, so
+    servers are started together until there is a majority. While the ensemble serves, an empty
+    server loads everything from the leader. But a majority of empty servers would elect one of
+    themselves, and make the others discard their data.
 
-    :param has_data: whether the server was ever a member of a quorum (``currentEpoch`` above 0) or
-        has written transactions (a ``log.*`` file); one that waited in vain for others has not.
-    :param brokers_have_data: whether any broker has partitions, which a new ensemble knows nothing
-        of.
-    :param size: how many servers the ensemble has, when some are not in *states* as they are left
-        out.
+    :param has_data: whether a server was ever in a quorum (``currentEpoch`` above 0) or has written
+        transactions (a ``log.*`` file). One that only waited for others has not.
+    :param brokers_have_data: whether any broker has partitions, which a new ensemble would not
+        know.
+    :param size: the total number of servers, if some are outside this run and so not in *states*.
     """
     stopped = sorted(name for name, state in states.items() if state.role is Role.DOWN)
     if not stopped:
@@ -245,9 +257,9 @@ def later(
         return Refusal(", ".join(stopped), Reason.RUNS_ALONE, alone, "started")
     if any(state.role is Role.LEADER for state in states.values()):
         return []
-    full = [name for name in states if has_data.get(name)]
+    with_data = [name for name in states if has_data.get(name)]
     empty = sorted(name for name in states if not has_data.get(name))
-    if not full and brokers_have_data:
+    if not with_data and brokers_have_data:
         return Refusal(
             ", ".join(stopped),
             Reason.ENSEMBLE_EMPTY,
@@ -257,10 +269,10 @@ def later(
             "started",
         )
     left_out = size is not None and size > len(states)
-    if empty and (full or left_out) and len(full) < majority(size or len(states)):
+    if empty and (with_data or left_out) and len(with_data) < majority(size or len(states)):
         have = (
-            f"only {', '.join(sorted(full))} still has data"
-            if full
+            f"only {', '.join(sorted(with_data))} still has data"
+            if with_data
             else "no server in this run has data"
         )
         return Refusal(
@@ -270,4 +282,4 @@ def later(
             "folders from a backup or mount their volumes",
             "started",
         )
-    return [name for name in stopped if full and not has_data.get(name)]
+    return [name for name in stopped if with_data and not has_data.get(name)]

@@ -1,4 +1,4 @@
-"""Settings of a ZooKeeper server, and what cannot work across the ensemble."""
+"""The settings of a ZooKeeper server, and their validation across the ensemble."""
 
 from __future__ import annotations
 
@@ -101,7 +101,7 @@ class ZookeeperSettings(ServiceSettings):
         return self
 
 
-# A member that disagrees on one of these can't join, or measures time by another clock.
+# A server that differs in one of these cannot join, or uses other timeouts than its peers.
 _ENSEMBLE_WIDE = (
     "client_port",
     "quorum_port",
@@ -116,27 +116,27 @@ _ENSEMBLE_WIDE = (
 def problems(
     hosts: Mapping[str, ZookeeperSettings], addresses: Mapping[str, Sequence[str]] | None = None
 ) -> list[str]:
-    """What cannot work across the ensemble's *hosts*, one line each.
+    """Return one message per conflict between the ZooKeeper servers' settings.
 
-    An ensemble of one is accepted: it suits a trial, as the loss of its host loses everything.
+    An ensemble of one is accepted, but suits only a test: losing its host loses all metadata.
 
-    :param addresses: ``common_addresses`` of each host, without which they are not checked.
+    :param addresses: ``common_addresses`` of each host; if omitted, addresses are not checked.
     """
-    found = duplicates(hosts, "id")
+    messages = duplicates(hosts, "id")
     if len(hosts) % 2 == 0:
-        found.append(
+        messages.append(
             f"the ensemble has an even number of servers ({len(hosts)}): it tolerates no more "
             f"failures than {len(hosts) - 1} would, so use an odd number"
         )
-    found += [
+    messages += [
         f"zookeeper_{field} differs between {who}: set it once for the group zookeepers"
         for field, who in disagreements(hosts, _ENSEMBLE_WIDE).items()
     ]
-    found += [
+    messages += [
         f"{host}: common_addresses is empty: the other ZooKeeper servers verify a connection's "
         "source IP address against the certificate's SANs, so list the addresses that this host "
         "connects from"
         for host, settings in hosts.items()
         if addresses and len(hosts) > 1 and not addresses[host] and not settings.quorum_reverse_dns
     ]
-    return found
+    return messages

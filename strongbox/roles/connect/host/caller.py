@@ -1,4 +1,4 @@
-"""Requests to the REST ports of workers."""
+"""An mTLS client for the REST API of Connect workers."""
 
 from __future__ import annotations
 
@@ -11,10 +11,12 @@ from strongbox.roles.common.peer import context, trust
 
 
 class Caller:
-    """Opens its stores once, for any number of requests: each time takes two runs of openssl.
+    """An mTLS client for the REST API of Connect workers.
 
-    :param password: path of the file that holds it.
-    :raises OSError: when a file cannot be read, or is none of its kind.
+    It loads its stores once for any number of requests, as loading takes two runs of openssl.
+
+    :param password: the path of the stores' password file.
+    :raises OSError: if a file cannot be read or is invalid.
     """
 
     def __init__(self, keystore: str, truststore: str, password: str) -> None:
@@ -24,19 +26,20 @@ class Caller:
     def request(
         self, server: str, method: str, path: str, within_s: float, body: object = None
     ) -> tuple[int, Any]:
-        """The status, and what the answer says in JSON; its text where it is none.
+        """Send a request, and return the HTTP status and the parsed JSON body, or its text if not
+        JSON.
 
         :param server: ``host:port``.
-        :raises OSError: when there is no answer.
+        :raises OSError: if there is no valid response.
         """
         name, _, port = server.rpartition(":")
         connection = HTTPSConnection(name, int(port), context=self._tls, timeout=within_s)
         try:
-            sent = None if body is None else json.dumps(body)
+            payload = None if body is None else json.dumps(body)
             # For the audit log: the operator and the deploy of this run.
             agent = ":".join(filter(None, ["strongbox", os.environ.get("STRONGBOX_RUN")]))
             headers = {"Content-Type": "application/json", "User-Agent": agent}
-            connection.request(method, path, sent, headers)
+            connection.request(method, path, payload, headers)
             response = connection.getresponse()
             text = response.read().decode(errors="replace")
         except HTTPException as error:
@@ -53,5 +56,5 @@ class Caller:
 
 
 def message_in(said: object) -> str:
-    """Connect's own reason in an answer; empty when it gives none."""
+    """Return the ``message`` field of a Connect REST response; empty if it has none."""
     return str(said.get("message") or "") if isinstance(said, dict) else ""

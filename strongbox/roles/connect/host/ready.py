@@ -1,5 +1,8 @@
-"""Succeeds when a worker is healthy: ``python3 -I -c THIS HOST:PORT KEYSTORE TRUSTSTORE PASSWORD``,
-see `roles.common.programs`."""
+"""Exits with status 0 if a Connect worker is healthy.
+
+Runs on hosts: ``python3 -I -c THIS HOST:PORT KEYSTORE TRUSTSTORE PASSWORD``, see
+`roles.common.programs`.
+"""
 
 from __future__ import annotations
 

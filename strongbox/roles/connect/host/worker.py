@@ -1,4 +1,4 @@
-"""What a worker's host runs, and whether workers are well."""
+"""Probes the state, health and REST API access of Connect workers. Runs on the host."""
 
 from __future__ import annotations
 
@@ -14,51 +14,55 @@ _OK, _FORBIDDEN = 200, 403
 
 @dataclass(frozen=True)
 class SeenWorker(Service):
-    """The unit, and whether it says that it is healthy."""
+    """The observed state of a Connect worker's unit; ``silent`` means running but unhealthy."""
 
 
 def worker(unit: str, stores: list[str], data: str, own: str, identity: list[str]) -> SeenWorker:
+    """Return the state of this host's Connect worker.
+
+    :param stores: the keystore and truststore files, sorted by name.
+    :param data: the data directory, which exists whenever the worker's volumes are open.
+    :param own: ``host:port`` of the worker's REST API.
+    :param identity: the keystore, truststore and password file for the request.
     """
-    :param stores: files in the order of their names.
-    :param data: folder, which is there wherever the worker's volumes are open.
-    :param own: ``host:port`` of its REST port.
-    :param identity: key store, truststore and password, to ask with.
-    """
-    of_unit = service(unit, [data], stores)
-    ill = bool(of_unit["running"] and of_unit["askable"] and unwell([own], identity))
-    return SeenWorker(**of_unit, has_data=Path(data).exists(), silent=ill)
+    unit_fields = service(unit, [data], stores)
+    is_unhealthy = bool(
+        unit_fields["running"] and unit_fields["askable"] and unwell([own], identity)
+    )
+    return SeenWorker(**unit_fields, has_data=Path(data).exists(), silent=is_unhealthy)
 
 
 def unwell(servers: list[str], identity: list[str]) -> dict[str, str]:
-    """Those that are not healthy, by ``host:port``, with what they say."""
+    """Return the error message of each unhealthy worker, by ``host:port``."""
     try:
-        caller = Caller(*identity)
+        client = Caller(*identity)
     except OSError as error:
         return dict.fromkeys(servers, str(error))
-    return {server: why for server in servers if (why := _illness(caller, server))}
+    return {server: reason for server in servers if (reason := _illness(client, server))}
 
 
 def problem(server: str, identity: list[str]) -> str:
-    """Empty for a worker that serves, and knows its connectors."""
+    """Return why a worker is unhealthy; empty if it serves and has loaded its connectors."""
     return unwell([server], identity).get(server, "")
 
 
 def _illness(caller: Caller, server: str) -> str:
+    """Call a worker's ``/health``, and return the error message; empty if the worker is healthy."""
     try:
-        status, said = caller.request(server, "GET", "/health", _ANSWERS_S)
+        status, body = caller.request(server, "GET", "/health", _ANSWERS_S)
     except OSError as error:
         return str(error) or type(error).__name__
-    return "" if status == _OK else _told(status, said)
+    return "" if status == _OK else _told(status, body)
 
 
 def refuses(server: str, identity: list[str]) -> bool:
-    """Whether a worker's REST port does so to who has that certificate of its own authority.
+    """Return whether a worker's REST API answers 403 to this certificate from a CA that it trusts.
 
-    :raises OSError: when it does not tell.
+    :raises OSError: if the response is neither 200 nor 403, or there is none.
     """
-    status, said = Caller(*identity).request(server, "GET", "/connectors", _ANSWERS_S)
+    status, body = Caller(*identity).request(server, "GET", "/connectors", _ANSWERS_S)
     if status not in (_OK, _FORBIDDEN):
-        raise OSError(f"{server}: {_told(status, said)}")
+        raise OSError(f"{server}: {_told(status, body)}")
     return status == _FORBIDDEN
 
 

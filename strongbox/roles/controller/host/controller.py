@@ -1,4 +1,4 @@
-"""What a controller's host runs, and what the controllers say."""
+"""Probes a KRaft controller's process, its files and the quorum. Runs on the host."""
 
 from __future__ import annotations
 
@@ -18,11 +18,10 @@ _NOTHING: dict[str, Any] = {"answers": False, "quorum": None}
 
 @dataclass(frozen=True)
 class SeenController(Service):
-    """The unit, and what lies on disk.
+    """The observed state of a KRaft controller's systemd unit, files and quorum.
 
-    ``quorum`` is what the active controller knows, None when none could be asked. ``node_id`` is
-    the one in the data, ``port`` and ``listener`` those in the configuration, None where there is
-    none.
+    ``quorum`` is the active controller's view, or None if none answered. ``node_id`` comes from
+    meta.properties, ``port`` and ``listener`` from the configuration; each is None if absent.
     """
 
     quorum: SeenQuorum | None = None
@@ -34,22 +33,23 @@ class SeenController(Service):
 def controller(
     unit: str, stores: list[str], configuration: str, data: str, quorum: dict[str, Any]
 ) -> SeenController:
+    """Return the state of this host's controller.
+
+    :param stores: the keystore and truststore files, sorted by name.
+    :param configuration: the path of controller.properties.
+    :param quorum: the addresses and credentials for querying the controllers.
     """
-    :param stores: files in the order of their names.
-    :param configuration: path of it.
-    :param quorum: the question to the controllers.
-    """
-    of_unit = service(unit, [data], stores)
-    answer = told(quorum) if of_unit["running"] else _NOTHING
-    known = Path(data, "meta.properties")
-    node = re.search(r"^node[.]id=(\d+)$", "\n".join(lines(known)), re.MULTILINE)
+    unit_fields = service(unit, [data], stores)
+    response = told(quorum) if unit_fields["running"] else _NOTHING
+    meta_file = Path(data, "meta.properties")
+    node = re.search(r"^node[.]id=(\d+)$", "\n".join(lines(meta_file)), re.MULTILINE)
     text = "\n".join(lines(configuration))
     listens = re.search(r"^listeners=([A-Z0-9]*)://:(\d+)", text, re.MULTILINE)
     return SeenController(
-        **of_unit,
-        has_data=known.exists(),
-        silent=of_unit["running"] and not answer["answers"],
-        quorum=answer["quorum"],
+        **unit_fields,
+        has_data=meta_file.exists(),
+        silent=unit_fields["running"] and not response["answers"],
+        quorum=response["quorum"],
         node_id=int(node[1]) if node else None,
         port=int(listens[2]) if listens else None,
         listener=listens[1] if listens else None,
@@ -57,10 +57,13 @@ def controller(
 
 
 def active_quorum(quorum: dict[str, Any]) -> SeenQuorum | None:
-    known: SeenQuorum | None = told(quorum)["quorum"]
-    return known
+    """Return the active controller's view of the quorum; None if no active controller answers."""
+    status: SeenQuorum | None = told(quorum)["quorum"]
+    return status
 
 
 def told(quorum: dict[str, Any]) -> dict[str, Any]:
-    """See `look`; some controllers may hang."""
+    """Query the KRaft quorum, and return an empty response if hanging controllers cause a
+    timeout.
+    """
     return within(_LOOKS_S, lambda: look(quorum)) or _NOTHING

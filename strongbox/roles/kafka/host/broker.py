@@ -1,4 +1,4 @@
-"""What a broker runs, and what lies on its disks."""
+"""Probes a broker's process, configuration and log directories. Runs on the host."""
 
 from __future__ import annotations
 
@@ -16,14 +16,17 @@ _ANSWERS_S = 5.0
 
 @dataclass(frozen=True)
 class SeenBroker(Service):
-    """The unit, and what lies on disk now.
+    """The observed state of a broker's systemd unit, configuration and log directories.
 
-    ``broker_id`` is the one in the data (None when that names none), ``internal_port`` the one in
-    the configuration (None without one). ``silent`` is about the INTERNAL listener. ``log_dirs``
-    are those in the configuration (none without one), ``with_partitions`` those of them that hold
-    any. ``has_data`` needs each of them to have been Kafka's before: one that has come back empty
-    counts as a loss of all, as nobody can tell which partitions were there. ``has_quorum`` is
-    whether it is configured to follow controllers, ``joins`` to belong to somebody else's cluster.
+    :param broker_id: the ID in meta.properties; None if there is none.
+    :param internal_port: the configured port; None without a configuration.
+    :param log_dirs: the configured log directories; empty without a configuration.
+    :param with_partitions: the log directories that hold a partition.
+    :param has_quorum: whether the broker is configured to use KRaft controllers.
+    :param joins: whether it is configured as a member of an adopted cluster.
+
+    ``silent`` refers to the INTERNAL listener. ``has_data`` requires meta.properties in every log
+    directory: one empty directory counts as the loss of all data, as its partitions are unknown.
     """
 
     broker_id: int | None = None
@@ -41,39 +44,48 @@ def broker(
     declared_dirs: list[str],
     asked: tuple[str, int, str, str],
 ) -> SeenBroker:
+    """Return the state of this host's broker.
+
+    :param stores: the keystore and truststore files, sorted by name.
+    :param configuration: the path of server.properties.
+    :param asked: the arguments for `answers`.
     """
-    :param stores: files in the order of their names.
-    :param configuration: path of it.
-    :param asked: see `answers`.
-    """
-    said = lines(configuration)
-    text = "\n".join(said)
+    config_lines = lines(configuration)
+    text = "\n".join(config_lines)
     configured = re.findall(r"^log[.]dirs=(.*)$", text, re.MULTILINE)
     log_dirs = [path for item in configured for path in item.split(",") if path]
-    known = [Path(path, "meta.properties") for path in log_dirs or declared_dirs]
-    ids = re.findall(r"^(?:broker|node)[.]id=(\d+)$", "\n".join(map(text_of, known)), re.MULTILINE)
+    meta_files = [Path(path, "meta.properties") for path in log_dirs or declared_dirs]
+    ids = re.findall(
+        r"^(?:broker|node)[.]id=(\d+)$", "\n".join(map(text_of, meta_files)), re.MULTILINE
+    )
     port = re.search(r"^listeners=INTERNAL://:(\d+)", text, re.MULTILINE)
-    of_unit = service(unit, declared_dirs, stores)
-    names = {line.partition("=")[0] for line in said}
-    in_clear = "zookeeper.connect" in names and "zookeeper.ssl.client.enable" not in names
+    unit_fields = service(unit, declared_dirs, stores)
+    names = {line.partition("=")[0] for line in config_lines}
+    has_plaintext_zookeeper = (
+        "zookeeper.connect" in names and "zookeeper.ssl.client.enable" not in names
+    )
     return SeenBroker(
-        **of_unit,
-        has_data=all(path.exists() for path in known),
-        silent=of_unit["running"] and not answers(*asked),
+        **unit_fields,
+        has_data=all(path.exists() for path in meta_files),
+        silent=unit_fields["running"] and not answers(*asked),
         broker_id=int(ids[0]) if ids else None,
         internal_port=int(port[1]) if port else None,
         log_dirs=tuple(log_dirs),
         with_partitions=tuple(path for path in log_dirs if has_partitions(Path(path))),
         has_quorum=any(name.startswith("controller.quorum") for name in names),
-        joins=in_clear or bool(re.search(r"^listener.security.*:PLAINTEXT", text, re.MULTILINE)),
+        joins=has_plaintext_zookeeper
+        or bool(re.search(r"^listener.security.*:PLAINTEXT", text, re.MULTILINE)),
     )
 
 
 def joined_since(folder: str) -> str:
-    written_once = Path(folder, "meta.properties")
-    if not written_once.exists():
+    """Return the date of a log directory's meta.properties, which is written once; empty
+    if none.
+    """
+    meta_file = Path(folder, "meta.properties")
+    if not meta_file.exists():
         return ""
-    return str(date.fromtimestamp(written_once.stat().st_mtime))
+    return str(date.fromtimestamp(meta_file.stat().st_mtime))
 
 
 def text_of(path: Path) -> str:
@@ -81,16 +93,16 @@ def text_of(path: Path) -> str:
 
 
 def has_partitions(folder: Path) -> bool:
-    """Others than the cluster's metadata, which the controllers have too."""
+    """Return whether a log directory holds a partition other than ``__cluster_metadata-0``."""
     found = (path for path in folder.glob("*-[0-9]*") if path.name != "__cluster_metadata-0")
     return any(path.is_dir() for path in found)
 
 
 def answers(name: str, port: int, keystore: str, password: str) -> bool:
-    """Whether the broker does so on its INTERNAL listener, or there is nothing to ask with.
+    """Return whether the INTERNAL listener accepts a TLS connection; True without a keystore.
 
-    It is shown its own certificate, as a handshake that is not completed is logged. Nothing is
-    verified: what runs may well have another certificate than the one on disk.
+    The broker's own certificate is presented, as an incomplete handshake would be logged. The
+    server is not verified: the process may use another certificate than the one on disk.
     """
     if not lines(keystore):
         return True
@@ -102,11 +114,16 @@ def answers(name: str, port: int, keystore: str, password: str) -> bool:
 
 
 def runs_kafka_3(unit: str) -> bool:
-    """Whether the unit's process has Kafka 3 on its class path, whatever is configured by now."""
+    """Return whether the unit's process has Kafka 3 on its class path, whatever is
+    configured now.
+    """
     return has_kafka_3(Path("/proc", unit_state(unit, "MainPID")["MainPID"], "cmdline"))
 
 
 def has_kafka_3(command_line: Path) -> bool:
-    """Kafka 4 no longer comes with ZooKeeper, whatever a vendor numbers its releases."""
+    """Return whether the class path in a ``/proc/PID/cmdline`` file has a ZooKeeper jar.
+
+    Kafka 4 has none, so this identifies Kafka 3 however a vendor numbers its releases.
+    """
     folders = re.findall(r"(/[^\0:]*)/\*", text_of(command_line))
     return any(any(Path(folder).glob("zookeeper-*.jar")) for folder in folders)

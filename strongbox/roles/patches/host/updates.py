@@ -1,8 +1,8 @@
-"""Tells which of the distribution's updates a host lacks, and changes nothing.
+"""Reports a host's pending operating system updates, without changing anything.
 
 Runs as root: ``python3 -I -c THIS UNIT [MANAGER JAVA]``, see `roles.common.programs`. Prints one
-line of JSON with the fields of `roles.patches.facts.Updates`; without MANAGER only what of it needs
-no package lists.
+line of JSON with the fields of `roles.patches.facts.Updates`; without MANAGER, only the fields that
+need no package lists.
 """
 
 from __future__ import annotations
@@ -17,8 +17,8 @@ from pathlib import Path
 from strongbox.roles.common.packages import MANAGERS
 
 _KERNELS = "/boot/vmlinuz-"
-# Numbers after the distribution's tag count minor releases and rebuilds of the same kind of kernel:
-# +deb13+1, +deb13.1, .el9_6, Rocky's .el9_6.0.1. In +64k they name another kind.
+# Numbers after the distribution's tag count minor releases and rebuilds of the same kernel flavour:
+# +deb13+1, +deb13.1, .el9_6, Rocky's .el9_6.0.1. In +64k they name another flavour.
 _REBUILD = re.compile(r"([.+~](?:deb|el|amzn)\d+(?:uek)?)((?:[._+u]\d+(?![^\W_u]))*)")
 
 
@@ -28,8 +28,10 @@ def main(unit: str, manager: str = "", java: str = "") -> None:
 
 
 def kernels() -> list[str]:
-    """Releases of those that were installed since the host has booted. One that was there then, and
-    does not run, was not chosen."""
+    """Return the releases of the kernels that were installed since the last boot.
+
+    A kernel that was already installed at boot, and is not running, was not chosen for booting.
+    """
     booted = re.search(r"^btime (\d+)", Path("/proc/stat").read_text(), re.M)
     since = int(booted[1]) if booted else 0
     return [
@@ -40,13 +42,16 @@ def kernels() -> list[str]:
 
 
 def newer_kernel(runs: str, installed: list[str]) -> str:
-    """The newest of the kind that runs, such as ``cloud-amd64``, if that is another one, or came
-    under the same name.
+    """Return the newest installed kernel of the running flavour, such as ``cloud-amd64``.
 
-    :param installed: since the host has booted.
+    The result is empty unless that kernel is newer than the running one, or was reinstalled under
+    the same name.
+
+    :param runs: the running kernel's release.
+    :param installed: the releases installed since the last boot.
     """
 
-    def parts(release: str) -> tuple[list[list[int]], str]:
+    def parse_release(release: str) -> tuple[list[list[int]], str]:
         version = re.match(r"[\d.+-]*\d(?=[.+-]|$)", release)
         text = version[0] if version else ""
         rest = release[len(text) :]
@@ -54,16 +59,18 @@ def newer_kernel(runs: str, installed: list[str]) -> str:
         numbers = [[*map(int, re.findall(r"\d+", part))] for part in (text, rebuild)]
         return numbers, _REBUILD.sub(r"\1", rest)
 
-    alike = [item for item in installed if parts(item)[1] == parts(runs)[1]]
-    newest = max(alike, key=lambda item: parts(item)[0], default=runs)
-    return newest if newest in installed and parts(newest)[0] >= parts(runs)[0] else ""
+    same_flavour = [item for item in installed if parse_release(item)[1] == parse_release(runs)[1]]
+    newest = max(same_flavour, key=lambda item: parse_release(item)[0], default=runs)
+    return (
+        newest if newest in installed and parse_release(newest)[0] >= parse_release(runs)[0] else ""
+    )
 
 
 def is_stale(unit: str) -> bool:
-    """Whether its process runs with libraries that were replaced since."""
-    shown = subprocess.run(["systemctl", "show", "-P", "MainPID", f"{unit}.service"],
+    """Return whether the unit's process has libraries loaded that have since been replaced."""
+    main_pid = subprocess.run(["systemctl", "show", "-P", "MainPID", f"{unit}.service"],
                            capture_output=True, text=True, check=False).stdout  # fmt: skip
-    maps = Path("/proc", shown.strip() or "0", "maps")
+    maps = Path("/proc", main_pid.strip() or "0", "maps")
     return maps.exists() and bool(re.search(r" /usr/\S+ \(deleted\)$", maps.read_text(), re.M))
 
 

@@ -1,4 +1,4 @@
-"""What a ZooKeeper host runs, and what the server says."""
+"""Probes a ZooKeeper server's process, files and quorum status. Runs on the host."""
 
 from __future__ import annotations
 
@@ -13,9 +13,9 @@ from strongbox.roles.common.host.service import Service, service
 from strongbox.roles.common.host.system import lines
 from strongbox.roles.common.peer import context, trust
 
-# Longer than any answer of a server that is well, shorter than an operator's patience.
+# A healthy server answers well within this time.
 _ANSWERS_S = 5.0
-# mntr prints hundreds of counters; these say who leads and who is in step.
+# mntr prints hundreds of counters; these show the leader and the synced followers.
 _WORTH_READING = re.compile(
     "Zookeeper version|Mode|This ZooKeeper"
     "|zk_(server_state|peer_state|synced_|quorum_size|pending_syncs)"
@@ -32,9 +32,11 @@ class Peer(NamedTuple):
 
 @dataclass(frozen=True)
 class SeenMember(Service):
-    """The unit, whether the server was ever in a quorum, and srvr's and mntr's answers.
+    """The observed state of a ZooKeeper server's systemd unit and files.
 
-    The rest is what its myid and zoo.cfg say, with all members by their ids.
+    ``answer`` is its output for ``srvr`` and ``mntr``. ``id`` comes from myid; ``client_port`` and
+    ``peers`` (all members by ID) come from zoo.cfg. ``has_data`` is whether the server was ever in
+    a quorum or has a transaction log.
     """
 
     answer: str = ""
@@ -46,43 +48,49 @@ class SeenMember(Service):
 def member(
     unit: str, stores: list[str], configuration: str, data: str, asked: tuple[str, int, str]
 ) -> SeenMember:
+    """Return the state of this host's ZooKeeper server.
+
+    :param stores: the keystore and the truststore, which is also their order by name.
+    :param configuration: the path of zoo.cfg.
+    :param asked: the server's host name and port, and the path of the stores' password, if any.
     """
-    :param stores: files in the order of their names: a key store, and what it trusts.
-    :param configuration: path of zoo.cfg.
-    :param asked: the server's name, its port, and the path of the stores' password, if any.
-    """
-    of_unit = service(unit, [data], stores)
-    answer = told(*asked, *stores) if of_unit["running"] else ""
+    unit_fields = service(unit, [data], stores)
+    answer = told(*asked, *stores) if unit_fields["running"] else ""
     text = "\n".join(lines(configuration))
     client_port = re.search(r"^secureClientPort=(\d+)$", text, re.MULTILINE)
     servers = re.findall(r"^server\.(\d+)=(.+?):(\d+):(\d+)", text, re.MULTILINE)
-    number = "".join(lines(f"{data}/myid"))
+    myid = "".join(lines(f"{data}/myid"))
     epoch = lines(f"{data}/version-2/currentEpoch")
-    # A server that was ever alone stays at epoch 0 and has transactions all the same.
+    # A server that only ever ran standalone stays at epoch 0, but has transactions.
     has_log = any(Path(data, "version-2").glob("log.*"))
     return SeenMember(
-        **of_unit,
+        **unit_fields,
         has_data=has_log or epoch not in ([], ["0"]),
-        silent=of_unit["running"] and not answer,
+        silent=unit_fields["running"] and not answer,
         answer=answer,
-        id=int(number) if number.isdecimal() else None,
+        id=int(myid) if myid.isdecimal() else None,
         client_port=int(client_port[1]) if client_port else None,
-        peers={int(it[0]): Peer(it[1], int(it[2]), int(it[3])) for it in servers},
+        peers={
+            int(server[0]): Peer(server[1], int(server[2]), int(server[3])) for server in servers
+        },
     )
 
 
 def told(name: str, port: int, password: str, keystore: str, truststore: str) -> str:
-    """Its answers, if it is the server of that name; of them only the lines that are read."""
-    said = ""
+    """Send ``srvr`` and ``mntr`` over verified TLS, and return the lines about the quorum.
+
+    After a connection error, the lines received until then are returned.
+    """
+    output = ""
     try:
-        using = context(keystore, password)
-        trust(using, truststore, password)
+        tls = context(keystore, password)
+        trust(tls, truststore, password)
         for word in (b"srvr\n", b"mntr\n"):
             raw = socket.create_connection((name, port), _ANSWERS_S)
-            with raw, using.wrap_socket(raw, server_hostname=name) as secure:
+            with raw, tls.wrap_socket(raw, server_hostname=name) as secure:
                 secure.sendall(word)
-                while some := secure.recv(1 << 16):
-                    said += some.decode(errors="replace")
+                while chunk := secure.recv(1 << 16):
+                    output += chunk.decode(errors="replace")
     except OSError:
-        pass  # what came until then counts
-    return "\n".join(line for line in said.splitlines() if _WORTH_READING.match(line))
+        pass  # use the output received so far
+    return "\n".join(line for line in output.splitlines() if _WORTH_READING.match(line))
