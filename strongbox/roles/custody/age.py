@@ -1,7 +1,7 @@
-"""Custody ``local``: keys are wrapped to age recipients, each of whom can unwrap alone.
+"""Custody ``local``: wraps keys with age, so that any one of the recipients can unwrap them.
 
-What is sealed is JSON, ``{"context": {…}, "key": base64}``: age itself binds nothing to a
-ciphertext, so the context travels inside and is compared when it is opened.
+The encrypted payload is JSON, ``{"context": {…}, "key": base64}``. age has no associated data, so
+the key's context is stored inside the payload and compared after decryption.
 """
 
 from __future__ import annotations
@@ -36,6 +36,7 @@ _RECIPIENT = re.compile(r"age1[02-9ac-hj-np-z]{58}")
 
 
 def _recipients(values: tuple[str, ...]) -> tuple[str, ...]:
+    """Return the age recipients sorted and deduplicated; raise ValueError for an invalid one."""
     for number, value in enumerate(values, 1):
         if value.startswith("AGE-SECRET-KEY"):
             raise ValueError(
@@ -60,6 +61,10 @@ Recipients = Annotated[Names, AfterValidator(_recipients)]
 
 
 class Age(Custodian):
+    """Settings of custody ``local``: the age recipients and the source of the operator's
+    identity.
+    """
+
     KIND: ClassVar[str] = "local"
     SCHEME: ClassVar[str] = SCHEME
     NEEDS: ClassVar[Mapping[str, str]] = {
@@ -102,9 +107,11 @@ class Age(Custodian):
 
 
 class AgeCustody(Custody):
-    """
-    :param recipients: public, ``age1…``; with none nothing can be wrapped.
-    :param source: asked once, when the first key has to be unwrapped.
+    """Wraps keys to age recipients and unwraps them with the operator's age identity.
+
+    :param recipients: public keys (``age1…``). Without any, wrapping fails.
+    :param source: the file or command that supplies the identity. It is read once, at the first
+        unwrap.
     """
 
     def __init__(self, recipients: Sequence[str], source: Source) -> None:
@@ -118,7 +125,7 @@ class AgeCustody(Custody):
 
     @property
     def key_id(self) -> str:
-        """The same for the same recipients in any order."""
+        """A digest that identifies the set of recipients, regardless of their order."""
         digest = hashlib.sha256("\n".join(self._recipients).encode()).hexdigest()
         return f"sha256:{digest[:32]}"
 
@@ -131,25 +138,25 @@ class AgeCustody(Custody):
             )
         content = {"context": context.as_dict(), "key": base64.b64encode(key).decode()}
         recipients = []
-        for item in self._recipients:
+        for recipient in self._recipients:
             try:
-                recipients.append(x25519.Recipient.from_str(item))
+                recipients.append(x25519.Recipient.from_str(recipient))
             except pyrage.RecipientError:
                 raise CustodyError(
-                    f"custody_recipients: {item} has a wrong checksum: copy it again from the "
+                    f"custody_recipients: {recipient} has a wrong checksum: copy it again from the "
                     "`# public key:` line of its identity file"
                 ) from None
-        sealed = pyrage.encrypt(json.dumps(content).encode(), recipients)
-        return WrappedKey(SCHEME, self.key_id, base64.b64encode(sealed).decode())
+        ciphertext = pyrage.encrypt(json.dumps(content).encode(), recipients)
+        return WrappedKey(SCHEME, self.key_id, base64.b64encode(ciphertext).decode())
 
     def unwrap(self, wrapped: WrappedKey, context: KeyContext) -> bytes:
         checks.scheme(wrapped, SCHEME, context)
-        sealed = checks.ciphertext(wrapped, context)
+        ciphertext = checks.ciphertext(wrapped, context)
         identities = self._open_identities()
         try:
-            content = pyrage.decrypt(sealed, identities.opened)
+            content = pyrage.decrypt(ciphertext, identities.opened)
         except pyrage.DecryptError as error:
-            # age tells a stranger's key from a damaged file only by this text.
+            # Only this text distinguishes a wrong identity from a damaged ciphertext.
             if str(error) == "No matching keys found":
                 raise self._not_for(identities, wrapped, context) from None
             raise checks.damaged(context) from None
@@ -170,11 +177,11 @@ class AgeCustody(Custody):
         return self._recipients
 
     def opened_as(self) -> tuple[str, ...]:
-        ours = self._open_identities().recipients
-        return tuple(item for item in self._recipients if item in ours)
+        own_recipients = self._open_identities().recipients
+        return tuple(item for item in self._recipients if item in own_recipients)
 
     def _open_identities(self) -> Identities:
-        # A source that failed is not asked again: for every volume of every host it would prompt.
+        # Cache a failure too, or the source would prompt again for every volume of every host.
         with self._lock:
             if self._identities is None:
                 try:
@@ -189,16 +196,17 @@ class AgeCustody(Custody):
     def _not_for(
         self, identities: Identities, wrapped: WrappedKey, context: KeyContext
     ) -> CustodyError:
-        ours = ", ".join(identities.recipients)
-        whose = f"the age identity from {self._source} ({ours})"
+        """Return the error that explains why none of the age identities decrypts a wrapped key."""
+        own_recipients = ", ".join(identities.recipients)
+        label = f"the age identity from {self._source} ({own_recipients})"
         if not set(identities.recipients) & set(self._recipients):
             return WrappedForOthers(
-                f"{whose} is not in custody_recipients and cannot unwrap the {context}: use the "
+                f"{label} is not in custody_recipients and cannot unwrap the {context}: use the "
                 "identity of a listed recipient"
             )
         if not self.is_current(wrapped):
             return CustodyError(
-                f"the {context} was wrapped before {whose} was added to custody_recipients: an "
+                f"the {context} was wrapped before {label} was added to custody_recipients: an "
                 "existing operator must run `strongbox custody rewrap -i INVENTORY` for the key "
                 "backups, and `pyinfra INVENTORY deploys/rotate_volume_keys.py` for the volumes"
             )
@@ -206,18 +214,21 @@ class AgeCustody(Custody):
 
 
 def _opened(content: bytes, context: KeyContext) -> bytes:
+    """Return the key in a decrypted age payload, after checking that it has the expected
+    context.
+    """
     try:
         data: Any = json.loads(content)
-        found = KeyContext.from_dict(data["context"])
+        actual = KeyContext.from_dict(data["context"])
         key = base64.b64decode(data["key"], validate=True)
     except (ValueError, TypeError, KeyError):
         raise CustodyError(
             f"the wrapped {context} was not created by strongbox: restore the key backup or the "
             "LUKS header (strongbox help volume-keys)"
         ) from None
-    if found != context:
+    if actual != context:
         raise CustodyError(
-            f"expected the {context}, but the wrapped key is the {found}: restore the key backup "
+            f"expected the {context}, but the wrapped key is the {actual}: restore the key backup "
             "or the LUKS header (strongbox help volume-keys)"
         )
     return checks.key(key, context)

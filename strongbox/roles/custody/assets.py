@@ -1,4 +1,4 @@
-"""The wrapping keys of each kind of custody, for the inventory."""
+"""Lists the wrapping keys of each kind of custody for the key inventory."""
 
 from __future__ import annotations
 
@@ -19,9 +19,12 @@ _REWRAP = (
 )
 
 
-@cache  # hosts share their custody, so its service is asked once
+@cache  # hosts share their custody settings, so query the key service once
 def wrapping_keys(settings: CustodySettings, ask: bool) -> tuple[Key, ...]:
-    """:param ask: whether to ask the key service for the date of the current key."""
+    """Return key inventory entries for the current and previous wrapping keys.
+
+    :param ask: whether to query the key service for the date of the current key.
+    """
     use = Use("wrapping key", "wraps machine keys and key backups", KeyKind.WRAPPING, ask)
     return (*_BY_KIND.get(settings.kind, _unknown)(settings, use), *_former(settings))
 
@@ -48,7 +51,7 @@ def _vault(settings: CustodySettings, use: Use) -> Iterator[Key]:
 def _kmip(settings: CustodySettings, use: Use) -> Iterator[Key]:
     from strongbox.roles.custody.kmip.custody import KmipCustody
 
-    def read(key: Key) -> Key:
+    def fetch_key_date(key: Key) -> Key:
         custody = CUSTODIANS[settings.kind].custody(settings)
         assert isinstance(custody, KmipCustody)
         return replace(key, created=custody.key_date())
@@ -57,7 +60,7 @@ def _kmip(settings: CustodySettings, use: Use) -> Iterator[Key]:
         "create a key on the KMIP server, set custody_kmip_key to it, add the old one to "
         f"custody_kmip_old_keys, then {_REWRAP}"
     )
-    yield service_key(use, settings.kmip_key, _kmip_service(settings), rotation, read)
+    yield service_key(use, settings.kmip_key, _kmip_service(settings), rotation, fetch_key_date)
 
 
 def _kmip_service(settings: CustodySettings) -> str:
@@ -65,11 +68,13 @@ def _kmip_service(settings: CustodySettings) -> str:
 
 
 def _unknown(settings: CustodySettings, use: Use) -> Iterator[Key]:
+    """Yield an undated inventory entry for a kind of custody that this module does not know."""
     key = service_key(use, settings.kind, settings.custody().describe(), "")
     yield replace(key, date_error=f"custody_kind = {settings.kind!r} does not report dates")
 
 
 def _former(settings: CustodySettings) -> Iterator[Key]:
+    """Yield inventory entries for the previous wrapping keys, which only unwrap."""
     for arn in settings.kms_old_keys:
         yield kms_key(_FORMER, arn)
     for key in settings.vault_old_keys:

@@ -1,7 +1,8 @@
-"""Custody ``aws-kms``: keys are wrapped under an AWS KMS key, which never leaves KMS.
+"""Custody ``aws-kms``: wraps keys under an AWS KMS key, which never leaves KMS.
 
-The context of a key is KMS's encryption context: KMS itself refuses to unwrap under any other, its
-policies can allow a host only its own, and CloudTrail shows which key was asked for.
+A key's `KeyContext` is sent as the KMS encryption context. KMS therefore refuses to unwrap under
+any other context, policies can restrict a host to its own keys, and CloudTrail shows which key was
+requested.
 """
 
 from __future__ import annotations
@@ -15,7 +16,7 @@ from typing import TYPE_CHECKING, Any, ClassVar, Self
 from pydantic import Field, model_validator
 
 from strongbox.roles.custody.custodian import AtBoot, Custodian, modules
-from strongbox.roles.custody.kms import EXPIRED as EXPIRED  # where others import it from
+from strongbox.roles.custody.kms import EXPIRED as EXPIRED  # re-exported
 from strongbox.roles.custody.kms import SCHEME, Kms, refusal
 from strongbox.roles.custody.kms import UNKNOWN_CREDENTIALS as UNKNOWN_CREDENTIALS
 from strongbox.roles.custody.protocol import Custody, CustodyAway, CustodyError, KeyContext
@@ -25,16 +26,18 @@ from strongbox.roles.custody.regions import kms_endpoint
 if TYPE_CHECKING:
     from mypy_boto3_kms import KMSClient
 
-ATTEMPTS = 3  # with up to a few seconds between them; whoever can wait longer asks again
+ATTEMPTS = 3  # a few seconds apart at most; callers that can wait longer retry
 _CONNECT_TIMEOUT, _READ_TIMEOUT = 5, 10  # seconds
 ARN = re.compile(r"arn:aws[a-z-]*:kms:[a-z0-9-]+:[0-9]{12}:key/[A-Za-z0-9-]+")
 _ENDPOINT = re.compile(r"https://[a-z0-9.:-]+/?|http://(127\.0\.0\.1|localhost):[0-9]+/?")
 
-# A program that gives credentials may ask a person, and hosts are worked on at the same time.
+# A credential helper may prompt the operator, and hosts are handled concurrently.
 _one_by_one = RLock()
 
 
 class AwsKms(Custodian):
+    """Settings of custody ``aws-kms``: the KMS keys and endpoint."""
+
     KIND: ClassVar[str] = "aws-kms"
     SCHEME: ClassVar[str] = SCHEME
     NEEDS: ClassVar[Mapping[str, str]] = {"kms_key": "is required with custody_kind = 'aws-kms'"}
@@ -81,21 +84,21 @@ class AwsKms(Custodian):
         )
 
     def _endpoints(self, key: str, imds: str) -> list[str]:
-        """Where a host reaches KMS for that key, in the order in which it tries."""
+        """Return the KMS endpoint URLs that a host tries for a key, in order."""
         region = region_of(key)
         if self.kms_endpoint and region == region_of(self.kms_key):
             return [self.kms_endpoint.rstrip("/")]
-        # The region's own has no IPv6 address, unless a VPC gives it one.
+        # The regional endpoint has no IPv6 address, unless a VPC gives it one.
         dual = [kms_endpoint(region, dual_stack=True)] if "[" in imds else []
         return [kms_endpoint(region), *dual]
 
 
 class AwsKmsCustody(Kms):
-    """On the operator's machine, by boto3.
+    """Wraps and unwraps keys with AWS KMS from the operator's machine, using boto3.
 
-    :param key_arn: of the KMS key, region and account included; never an alias.
-    :param endpoint: URL, or empty for the region's own.
-    :param old_keys: ARNs of keys under which nothing is wrapped any more, but is unwrapped.
+    :param key_arn: the full ARN of the KMS key, never an alias.
+    :param endpoint: a URL, or empty for the regional endpoint.
+    :param old_keys: ARNs of previous keys, which only unwrap.
     """
 
     def __init__(self, key_arn: str, endpoint: str = "", old_keys: Sequence[str] = ()) -> None:
@@ -110,23 +113,29 @@ class AwsKmsCustody(Kms):
     ) -> Mapping[str, Any]:
         with quiet():
             try:
-                ask = getattr(self._client(region_of(key)), action.lower())
-                answer: Mapping[str, Any] = ask(**request)
-                return answer
-            # Credentials come from files and programs too, whose errors botocore lets through.
+                call = getattr(self._client(region_of(key)), action.lower())
+                response: Mapping[str, Any] = call(**request)
+                return response
+            # botocore passes on any error from a credentials file or helper program.
             except Exception as error:
                 raise meaning(error, f"kms:{action}", key, context) from None
 
     def _client(self, region: str) -> KMSClient:
+        """Return the boto3 KMS client for a region. The custom endpoint applies only to the key's
+        region.
+        """
         own_region = not self._key or region == region_of(self._key)
         with _one_by_one:
             return client(region, self._endpoint if own_region else "")
 
 
-@cache  # making one takes as long
+@cache  # creating a client is as slow as importing boto3
 def client(region: str, endpoint: str) -> KMSClient:
-    """:param endpoint: URL, or empty for the region's own."""
-    # It takes half a second to import, which most runs can do without.
+    """Return a cached boto3 KMS client for a region.
+
+    :param endpoint: a URL, or empty for the regional endpoint.
+    """
+    # Importing boto3 takes half a second, and most runs do not need it.
     import boto3
     from botocore.config import Config
 
@@ -134,7 +143,7 @@ def client(region: str, endpoint: str) -> KMSClient:
         connect_timeout=_CONNECT_TIMEOUT,
         read_timeout=_READ_TIMEOUT,
         retries={"mode": "standard", "total_max_attempts": ATTEMPTS},
-        # Keys are not sent to whatever AWS_ENDPOINT_URL says.
+        # Never send keys to an endpoint that AWS_ENDPOINT_URL names.
         ignore_configured_endpoint_urls=True,  # type: ignore[call-arg]
     )
     return boto3.session.Session().client(
@@ -143,32 +152,33 @@ def client(region: str, endpoint: str) -> KMSClient:
 
 
 def meaning(error: Exception, action: str, key: str, context: KeyContext) -> CustodyError:
-    """
-    :param action: as IAM names it, such as ``kms:Decrypt``.
-    :param key: ARN of the KMS key.
+    """Convert an exception from a boto3 KMS call into a `CustodyError` that names the fix.
+
+    :param action: the IAM action, such as ``kms:Decrypt``.
+    :param key: the ARN of the KMS key.
     """
     from botocore import exceptions as failures
 
-    failed = getattr(error, "operation_name", type(error).__name__)
-    # What gives credentials may have said no, and not KMS.
-    if isinstance(error, failures.ClientError) and f"kms:{failed}" == action:
-        said = error.response.get("Error", {})
-        code, text = str(said.get("Code", "")), str(said.get("Message", ""))
+    operation = getattr(error, "operation_name", type(error).__name__)
+    # A ClientError may come from the credential provider instead of KMS.
+    if isinstance(error, failures.ClientError) and f"kms:{operation}" == action:
+        details = error.response.get("Error", {})
+        code, text = str(details.get("Code", "")), str(details.get("Message", ""))
         status = error.response.get("ResponseMetadata", {}).get("HTTPStatusCode", 0)
         return refusal(code, text, status, action, key, context)
-    what = f"{action} with KMS key {key} for the {context}"
+    subject = f"{action} with KMS key {key} for the {context}"
     if isinstance(error, failures.SSLError):
         return CustodyError(
-            f"{what}: the certificate of the KMS endpoint is not trusted: check "
+            f"{subject}: the certificate of the KMS endpoint is not trusted: check "
             "custody_kms_endpoint, and AWS_CA_BUNDLE for a proxy that intercepts TLS"
         )
     if isinstance(error, failures.HTTPClientError | failures.ConnectionError):
         return CustodyAway(
-            f"{what}: KMS does not answer ({type(error).__name__}): check the network and "
+            f"{subject}: KMS does not answer ({type(error).__name__}): check the network and "
             "custody_kms_endpoint, then run it again"
         )
     return CustodyError(
-        f"{what}: boto3 could not send the request ({failed}). If you have no valid AWS "
+        f"{subject}: boto3 could not send the request ({operation}). If you have no valid AWS "
         "credentials, log in, set AWS_PROFILE, or run this on a machine with an IAM role"
     )
 

@@ -1,4 +1,4 @@
-"""What every custody checks before and after it asks whoever holds the keys."""
+"""Validation, TLS setup and errors that all custody implementations share. Also runs on hosts."""
 
 from __future__ import annotations
 
@@ -11,14 +11,14 @@ from strongbox.roles.custody.protocol import CustodyError, KeyContext, WrappedKe
 
 SHORTEST_KEY, LONGEST_KEY = 16, 512  # bytes
 _LONGEST_CIPHERTEXT = 64 * 1024  # base64 characters: a thousand age recipients fit
-#: For each scheme its `custody_kind`, and the setting that keeps it. A host knows none.
+#: Scheme -> (its `custody_kind`, the setting that keeps it able to unwrap). Empty on hosts.
 KINDS: dict[str, tuple[str, str]] = {}
 
 
 def text(path: str, what: str) -> str:
-    """What a file says, without what editors put around it.
+    """Return a credential file's text, without the byte order mark or whitespace that editors add.
 
-    :raises CustodyError: when it cannot be read.
+    :raises CustodyError: if the file cannot be read.
     """
     try:
         return trim(decode(Path(path).expanduser().read_bytes(), "replace"))
@@ -32,11 +32,13 @@ def text(path: str, what: str) -> str:
 
 
 def trusting(ca: str, setting: str) -> ssl.SSLContext:
-    """Judges servers alike on every machine. Python 3.13 would refuse authorities without key
-    usage, as ``openssl req -x509`` makes them, and older ones those that are no root.
+    """Return a TLS client context that verifies a key service the same way on every Python version.
 
-    :param ca: in PEM; empty for the system's.
-    :param setting: that names it.
+    By default Python 3.13 rejects CA certificates without key usage, which ``openssl req -x509``
+    creates, and older versions reject a trusted CA that is not a root.
+
+    :param ca: CA certificates in PEM, or empty for the system's trust store.
+    :param setting: the name of the setting that supplies *ca*, for error messages.
     """
     try:
         context = ssl.create_default_context(cadata=ca or None)
@@ -52,9 +54,9 @@ def trusting(ca: str, setting: str) -> ssl.SSLContext:
 
 
 def key(value: bytes, context: KeyContext) -> bytes:
-    """The key as it is.
+    """Return the key unchanged if its length is acceptable.
 
-    :raises CustodyError: for one too short to protect anything or too long to be a key.
+    :raises CustodyError: if it is too short to be secure or too long to be a key.
     """
     if not SHORTEST_KEY <= len(value) <= LONGEST_KEY:
         raise CustodyError(
@@ -66,9 +68,9 @@ def key(value: bytes, context: KeyContext) -> bytes:
 
 
 def ciphertext(wrapped: WrappedKey, context: KeyContext) -> bytes:
-    """Its ciphertext in binary.
+    """Return the ciphertext of a wrapped key as bytes.
 
-    :raises CustodyError: when it is not base64 or much too long.
+    :raises CustodyError: if it is not base64 or is far too long.
     """
     try:
         if len(wrapped.ciphertext) > _LONGEST_CIPHERTEXT:
@@ -86,10 +88,12 @@ def damaged(context: KeyContext) -> CustodyError:
 
 
 def other_key(context: KeyContext, under: str, setting: str, ours: str) -> CustodyError:
-    """What was wrapped may come from a disk that others can write to, so it does not choose the key
+    """Return the error for a key that was wrapped under a key that the settings do not list.
+
+    A wrapped key may come from a disk that an attacker can write to, so it must not choose the key
     that unwraps it.
 
-    :param setting: what names our key, which is *ours*.
+    :param setting: the name of the setting for the current wrapping key, whose value is *ours*.
     """
     return CustodyError(
         f"the {context} was wrapped under {under}, which is not {setting} ({ours or 'not set'}): "
@@ -99,7 +103,7 @@ def other_key(context: KeyContext, under: str, setting: str, ours: str) -> Custo
 
 
 def scheme(wrapped: WrappedKey, ours: str, context: KeyContext) -> None:
-    """:raises CustodyError: when another custody wrapped it."""
+    """Raise `CustodyError` if the key was wrapped by another kind of custody."""
     if wrapped.scheme != ours:
         kind, keep = KINDS.get(wrapped.scheme, (wrapped.scheme, "its settings"))
         raise CustodyError(

@@ -1,4 +1,4 @@
-"""What each kind of custody is to those who choose it: its settings, and what they lead to."""
+"""The base class for the settings of each kind of custody, and helpers that the kinds share."""
 
 from __future__ import annotations
 
@@ -28,15 +28,15 @@ _AUTHORITIES = "the key service's CA certificates"
 
 @dataclass(frozen=True)
 class AtBoot:
-    """What lets a host unwrap by itself.
+    """The modules, settings and packages that a host needs to unwrap its own keys at boot.
 
-    :param scheme: of the keys that it unwraps.
-    :param modules: see `modules`; the first has ``at_boot(settings, identity)``, which makes the
-        custody for one attempt. *identity* is the path of a file with what the platform knows the
-        host by, and the custody's method ``try_out(context)`` tells whether it does.
-    :param settings: for it, as JSON can hold them.
-    :param packages: what it needs beside Python's standard library.
-    :param by_identity: False where the platform knows the host without one.
+    :param scheme: the scheme of the keys that the host unwraps.
+    :param modules: see `modules`. The first defines ``at_boot(settings, identity)``, which creates
+        the custody for one attempt. *identity* is the path of the host's credential for the key
+        service, and the custody's ``try_out(context)`` tests that credential.
+    :param settings: the JSON-serializable argument for that function.
+    :param packages: the packages needed besides Python's standard library.
+    :param by_identity: False if the key service authenticates the host without a credential file.
     """
 
     scheme: str
@@ -46,31 +46,31 @@ class AtBoot:
     by_identity: bool = True
 
     def check(self, identity: str) -> None:
-        """Asks nobody.
+        """Validate a host's credential file without contacting the key service.
 
-        :param identity: path of a file.
-        :raises CustodyError: when it has none that custody could know a host by.
+        :param identity: the path of the file.
+        :raises CustodyError: if it holds no usable credential.
         """
         importlib.import_module(self.modules[0]).at_boot(self.settings, identity)
 
 
 def modules(*own: str) -> tuple[str, ...]:
-    """Those of this folder, with what every custody needs on a host."""
+    """Return the full names of the given custody modules and of those that every host needs."""
     names = (*own, "checks", "protocol")
     return (*(f"strongbox.roles.custody.{name}" for name in names), "strongbox.roles.common.text")
 
 
 def certificates(file: str, setting: str, wanted: str = _AUTHORITIES) -> str:
-    """Those in PEM of a file; empty without one.
+    """Return the certificates in a configured file as PEM text, or "" if *file* is empty.
 
-    :param setting: that names it.
-    :param wanted: what the file must contain, for messages.
-    :raises CustodyError:
+    :param setting: the name of the setting that supplies *file*, for error messages.
+    :param wanted: a description of what the file must contain, for error messages.
+    :raises CustodyError: if the file is unreadable or has no valid certificates.
     """
     if not file:
         return ""
     try:
-        found = read_certificates(Path(file).expanduser().read_bytes())
+        loaded = read_certificates(Path(file).expanduser().read_bytes())
     except OSError as error:
         raise CustodyError(
             f"{setting} {file}: {error.strerror}: set it to a readable file with {wanted}"
@@ -81,15 +81,17 @@ def certificates(file: str, setting: str, wanted: str = _AUTHORITIES) -> str:
         ) from None
     except CertificateFileError as error:
         raise CustodyError(f"{setting} {file} {error}; the file must contain {wanted}") from None
-    return "\n".join(item.public_bytes(Encoding.PEM).decode().strip() for item in found)
+    return "\n".join(
+        certificate.public_bytes(Encoding.PEM).decode().strip() for certificate in loaded
+    )
 
 
 def secret(
     what: str, file: str, command: tuple[str, ...] = (), errors: str = "strict", word: bool = False
 ) -> str:
-    """As `secret_source.text` reads it from this user's own file.
+    """Return a secret from the operator's private file or a command, using `secret_source.text`.
 
-    :raises CustodyError:
+    :raises CustodyError: if the secret cannot be read.
     """
     try:
         return secret_source.text(what, file, command, regular=True, errors=errors, word=word)
@@ -98,11 +100,13 @@ def secret(
 
 
 class Custodian(RoleSettings):
-    """
-    :cvar KIND: the value of `custody_kind` that chooses it.
-    :cvar SCHEME: what keys have that it wrapped.
-    :cvar NEEDS: fields without which it cannot wrap, each with what is said then.
-    :cvar KEEP: fields of which any lets it unwrap after a change to another kind.
+    """Base class for the settings of one kind of custody; creates the matching `Custody`.
+
+    :cvar KIND: the value of `custody_kind` that selects this kind.
+    :cvar SCHEME: the scheme recorded in the keys that it wraps.
+    :cvar NEEDS: the fields required for wrapping, each with its error message.
+    :cvar KEEP: setting any of these fields keeps this kind able to unwrap after a change to another
+        kind.
     """
 
     prefix: ClassVar[str] = "custody"
@@ -136,37 +140,44 @@ class Custodian(RoleSettings):
     )
 
     def demand(self, field: str, form: re.Pattern[str], wanted: str) -> None:
-        """:raises ValueError: when what a setting says, or one of several, has another form."""
+        """Raise ValueError if a setting, or any entry of a list setting, does not match a
+        pattern.
+        """
         value = getattr(self, field)
         if value and not all(map(form.fullmatch, (value,) if isinstance(value, str) else value)):
             raise ValueError(f"{self.key(field)}: must be {wanted}")
 
     def certificates(self, field: str, wanted: str = _AUTHORITIES) -> str:
-        """Those in PEM of the file that a setting names; empty without one."""
+        """Return the certificates in the file that a setting names as PEM text, or "" if it is
+        unset.
+        """
         return certificates(getattr(self, field), self.key(field), wanted)
 
     def custody(self) -> Custody:
-        """Asks nobody yet: an identity is read, or a key service called, when a key is needed."""
+        """Create the `Custody` for these settings.
+
+        No age identity is read and no key service is contacted until a key is needed.
+        """
         raise NotImplementedError
 
     def permissions(self, cluster: str, hosts: Sequence[str]) -> str:
-        """What an administrator has to permit there, to be pasted in; empty if there is nothing.
+        """Return setup instructions for the key service's administrator, or "" if there are none.
 
-        :param hosts: names of those that open their volumes by themselves.
+        :param hosts: the names of the hosts that unlock their own volumes.
         """
         return ""
 
     def at_boot(self, cluster: str, host: str, imds: str) -> AtBoot | None:
-        """None when a host cannot unwrap by itself.
+        """Return what a host needs to unwrap its keys at boot, or None if this kind cannot do that.
 
-        :param imds: URL of the metadata service of an instance in AWS; empty for its own.
+        :param imds: the URL of the EC2 instance metadata service, or empty for the default.
         """
         return None
 
 
 @dataclass(frozen=True)
 class Succession(Custody):
-    """One custody after another: what the former wrapped is still unwrapped, and wrapped anew."""
+    """Wraps with the current kind of custody, and still unwraps keys wrapped by a previous kind."""
 
     present: Custody
     former: Custody

@@ -1,6 +1,6 @@
-"""Asks a key service over HTTPS, with the standard library alone, as hosts run it too.
+"""A minimal HTTPS client for key services. Standard library only, because hosts run it too.
 
-No proxy is asked, and no redirect followed: keys go to nobody else.
+It uses no proxy and follows no redirect, so keys go only to the configured server.
 """
 
 from __future__ import annotations
@@ -26,18 +26,18 @@ def exchange(
     body: str | bytes | None = None,
     tls: ssl.SSLContext | None = None,
 ) -> tuple[int, bytes]:
-    """Status and content of the answer.
+    """Send one request to a key service and return the response's status and body.
 
-    :param service: its name, for people.
-    :param settings: that say where it is, and whose certificate it has.
-    :raises CustodyAway: when it does not answer.
-    :raises CustodyError: when its certificate is not trusted.
+    :param service: the service's name, for error messages.
+    :param settings: the names of the settings for its address and CA, for error messages.
+    :raises CustodyAway: if the service does not respond.
+    :raises CustodyError: if its certificate is not trusted.
     """
     parts = urlsplit(url)
-    # Without a port Python looks for one in an IPv6 address.
+    # Without an explicit port, http.client would take the end of an IPv6 address for one.
     server = parts.hostname or "", parts.port or (80 if parts.scheme == "http" else 443)
     address = parts.netloc.rpartition("@")[2]
-    if parts.scheme == "http":  # on this machine, or its instance's metadata
+    if parts.scheme == "http":  # localhost, or the instance metadata service
         connection = HTTPConnection(*server, timeout=_STEP_S)
     else:
         connection = HTTPSConnection(*server, timeout=_STEP_S, context=tls)
@@ -61,10 +61,10 @@ def exchange(
 
 
 def _read(response: HTTPResponse) -> bytes:
-    """Cut off where no key service's answer would go on."""
+    """Read a response body, stopping at a size and time limit that no key service should reach."""
     deadline, content = time.monotonic() + _ANSWER_S, b""
-    while len(content) <= _ANSWER_BYTES and (more := response.read1(_ANSWER_BYTES)):
-        content += more
+    while len(content) <= _ANSWER_BYTES and (chunk := response.read1(_ANSWER_BYTES)):
+        content += chunk
         if time.monotonic() > deadline:
             raise TimeoutError
     if response.length and len(content) <= _ANSWER_BYTES:

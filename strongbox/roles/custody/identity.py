@@ -1,7 +1,7 @@
-"""age identities on the operator's machine: made, read from where they are kept, and never shown.
+"""Creates and loads age identities (private keys) on the operator's machine, never printing them.
 
-An identity's file is as age-keygen writes it: lines with ``AGE-SECRET-KEY-1…``, comments with
-``#``. Several identities in one are all tried.
+The file format is age-keygen's: ``AGE-SECRET-KEY-1…`` lines and ``#`` comments. If a file has
+several identities, all are tried.
 """
 
 from __future__ import annotations
@@ -23,26 +23,28 @@ _IDENTITY = re.compile(r"AGE-SECRET-KEY-1[02-9AC-HJ-NP-Z]{58}")
 
 
 class Identities:
-    """Opened identities; their text is never shown."""
+    """Loaded age identities (private keys). The repr shows only their public keys."""
 
     def __init__(self, opened: Sequence[x25519.Identity]) -> None:
         self.opened = list(opened)
 
     @property
     def recipients(self) -> tuple[str, ...]:
-        """Their public halves."""
+        """The public keys of the identities."""
         return tuple(str(item.to_public()) for item in self.opened)
 
     def __repr__(self) -> str:
         return f"Identities({', '.join(self.recipients)})"
 
 
-IdentitySource = Source  # its former name
+IdentitySource = Source  # former name, kept for compatibility
 
 
 def read(source: Source) -> Identities:
-    """
-    :raises CustodyError: when there is none, others can read its file, or it is something else.
+    """Load the age identities from the configured file or command.
+
+    :raises CustodyError: if none is configured, other users can read the file, or the content is
+        not an age identity.
     """
     if not (source.file or source.command):
         raise CustodyError(
@@ -51,24 +53,24 @@ def read(source: Source) -> Identities:
         )
     text = secret("age identity", source.file, source.command, errors="replace")
     lines = [trim(line) for line in text.splitlines()]
-    found = [line for line in lines if line and not line.startswith("#")]
-    if not found:
+    key_lines = [line for line in lines if line and not line.startswith("#")]
+    if not key_lines:
         raise CustodyError(
             f"age identity from {source} is empty: check custody_identity_file or "
             "custody_identity_command"
         )
-    if any(line.startswith("AGE-SECRET-KEY-PQ-") for line in found):
+    if any(line.startswith("AGE-SECRET-KEY-PQ-") for line in key_lines):
         raise CustodyError(
             f"age identity from {source} is post-quantum, which is not supported: create another "
             f"with `{MAKE}` or `age-keygen -pq=false`"
         )
-    if not all(_IDENTITY.fullmatch(line) for line in found):
+    if not all(_IDENTITY.fullmatch(line) for line in key_lines):
         raise CustodyError(
             f"age identity from {source} is not valid: it must contain only AGE-SECRET-KEY-1… "
             f"lines and comments (#) (`{MAKE}` creates one)"
         )
     try:
-        return Identities([x25519.Identity.from_str(line) for line in found])
+        return Identities([x25519.Identity.from_str(line) for line in key_lines])
     except IdentityError:
         raise CustodyError(
             f"age identity from {source} is damaged: its checksum is wrong; restore it from a "
@@ -77,7 +79,7 @@ def read(source: Source) -> Identities:
 
 
 def create(path: Path) -> str:
-    """Makes a new identity in a file of mode 0600 and returns its recipient."""
+    """Write a new age identity to a file with mode 0600, and return its recipient (public key)."""
     identity = x25519.Identity.generate()
     recipient = str(identity.to_public())
     text = f"# public key: {recipient}\n{identity}\n"

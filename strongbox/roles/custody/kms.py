@@ -1,6 +1,6 @@
-"""What AWS KMS is asked, and what its refusals mean. Hosts run this too.
+"""AWS KMS requests and error handling that the operator's machine and hosts share.
 
-AWS's own text is never passed on: it may quote the request.
+AWS's own error text is never passed on, because it may quote the request.
 """
 
 from __future__ import annotations
@@ -45,28 +45,32 @@ UNKNOWN_CREDENTIALS = {
 
 
 def as_option(key: str) -> str:
-    """An ARN for a command line of `aws kms`, whose own region may be another."""
+    """Return the ``--region`` and ``--key-id`` options that select a key in an `aws kms`
+    command.
+    """
     return f"--region {key.split(':')[3]} --key-id {key}"
 
 
 def refusal(
     code: str, text: str, status: int, action: str, key: str, context: KeyContext
 ) -> CustodyError:
-    """
-    :param code: AWS's, as *text*; for comparisons only.
-    :param action: as IAM names it, such as ``kms:Decrypt``.
-    :param key: ARN of the KMS key.
+    """Convert an error response from KMS into a `CustodyError` that names the fix.
+
+    :param code: AWS's error code.
+    :param text: AWS's error message. It is only searched, never shown.
+    :param action: the IAM action, such as ``kms:Decrypt``.
+    :param key: the ARN of the KMS key.
     """
     what = f"{action} with KMS key {key} for the {context}"
-    that_key = as_option(key)
+    cli_options = as_option(key)
     if code in _AWAY or status == 429 or status >= 500:
         return CustodyAway(f"{what}: KMS is temporarily unavailable ({code}): run it again later")
     is_deleted = "pendingdeletion" in text.lower().replace(" ", "")
     if code == "KMSInvalidStateException" and not is_deleted:
-        # With keys of a custom key store it is said of every failure.
+        # A custom key store reports every failure with this code.
         return CustodyAway(
             f"{what}: the key is unavailable, or its key store is unreachable: check its state "
-            f"(aws kms describe-key {that_key}), then run it again"
+            f"(aws kms describe-key {cli_options}), then run it again"
         )
     if code in EXPIRED:
         return CustodyError(f"{what}: the AWS session has expired: log in again")
@@ -80,10 +84,10 @@ def refusal(
             f"these AWS credentials may not use {action} on the key: compare the key policy "
             "with `strongbox custody policy -i INVENTORY` (strongbox help custody)"
         ),
-        "DisabledException": f"the key is disabled: aws kms enable-key {that_key}",
+        "DisabledException": f"the key is disabled: aws kms enable-key {cli_options}",
         "KMSInvalidStateException": (
             "the key is pending deletion, after which it unlocks no volume: immediately run aws "
-            f"kms cancel-key-deletion {that_key} && aws kms enable-key {that_key}"
+            f"kms cancel-key-deletion {cli_options} && aws kms enable-key {cli_options}"
         ),
         "NotFoundException": (
             "there is no such key: correct custody_kms_key (if the key was deleted, use a printed "
@@ -100,13 +104,14 @@ def refusal(
         "with usage ENCRYPT_DECRYPT",
     }
     remedies["AccessDenied"] = remedies["AccessDeniedException"]
-    other = f"KMS refuses the request ({code}): look for the request in CloudTrail"
-    return CustodyError(f"{what}: {remedies.get(code, other)}")
+    fallback = f"KMS refuses the request ({code}): look for the request in CloudTrail"
+    return CustodyError(f"{what}: {remedies.get(code, fallback)}")
 
 
 class Kms(Custody):
-    """
-    :param keys: ARNs of the KMS keys that may unwrap; the first one wraps.
+    """Base class that wraps and unwraps keys with AWS KMS. Subclasses send the requests.
+
+    :param keys: ARNs of the KMS keys that may unwrap. The first one also wraps.
     """
 
     def __init__(self, keys: Sequence[str]) -> None:
@@ -135,21 +140,24 @@ class Kms(Custody):
     def _ask(
         self, action: str, key: str, context: KeyContext, wanted: str, **given: bytes
     ) -> bytes:
-        # Without the key KMS would take the one that the ciphertext names, whosever it is.
+        """Call a KMS action with a key and encryption context, and return the response field
+        *wanted*.
+        """
+        # Without KeyId, KMS would use any key that the ciphertext names, even another account's.
         request = {"KeyId": key, "EncryptionContext": context.as_dict(), **given}
-        answer = self._send(action, key, context, request)
-        if answer.get("KeyId") != key:
+        response = self._send(action, key, context, request)
+        if response.get("KeyId") != key:
             raise CustodyError(
                 f"kms:{action} with KMS key {key} for the {context} was answered with another "
                 "key: check that custody_kms_endpoint points to AWS KMS"
             )
-        return bytes(answer[wanted])
+        return bytes(response[wanted])
 
     def _send(
         self, action: str, key: str, context: KeyContext, request: Mapping[str, Any]
     ) -> Mapping[str, Any]:
-        """What KMS answers.
+        """Send one request to KMS and return its response.
 
-        :raises CustodyError: when it does not.
+        :raises CustodyError: if KMS refuses or does not respond.
         """
         raise NotImplementedError

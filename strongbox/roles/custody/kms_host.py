@@ -1,6 +1,6 @@
-"""Custody ``aws-kms`` on a host that unwraps its own keys, for the role of its instance.
+"""Custody ``aws-kms`` on a host, which unwraps its own keys using its EC2 instance role.
 
-Hosts have no boto3, so this asks KMS itself, with the standard library alone.
+Hosts have no boto3, so this module signs and sends KMS requests with the standard library.
 """
 
 from __future__ import annotations
@@ -39,15 +39,17 @@ class Credentials:
 
 
 def instance_role(endpoint: str) -> Credentials:
-    """Of the role that this instance has, from its metadata service (IMDSv2)."""
+    """Return the credentials of this EC2 instance's IAM role, from the metadata service
+    (IMDSv2).
+    """
 
-    def ask(method: str, path: str, headers: Mapping[str, str]) -> str:
-        status, answer = exchange(
+    def query_imds(method: str, path: str, headers: Mapping[str, str]) -> str:
+        status, body = exchange(
             "the instance metadata service", "volumes_unlock_imds", method, endpoint + path, headers
         )
         if status == 404:
             raise CustodyError(_NO_ROLE)
-        text = answer.decode("latin-1")
+        text = body.decode("latin-1")
         if status != 200 or not text.isascii() or (method == "PUT" and not text.isprintable()):
             raise CustodyAway(
                 f"the instance metadata service answers HTTP {status} to {method} "
@@ -56,13 +58,13 @@ def instance_role(endpoint: str) -> Credentials:
             )
         return text
 
-    token = ask("PUT", "/latest/api/token", {"X-aws-ec2-metadata-token-ttl-seconds": "300"})
+    token = query_imds("PUT", "/latest/api/token", {"X-aws-ec2-metadata-token-ttl-seconds": "300"})
     headers = {"X-aws-ec2-metadata-token": token}
-    role = ask("GET", _ROLES, headers).split("\n")[0]
+    role = query_imds("GET", _ROLES, headers).split("\n")[0]
     if not _ROLE.fullmatch(role):
         raise CustodyError(_NO_ROLE)
     try:
-        data = json.loads(ask("GET", _ROLES + role, headers))
+        data = json.loads(query_imds("GET", _ROLES + role, headers))
         return Credentials(*(str(data[key]) for key in ("AccessKeyId", "SecretAccessKey", "Token")))
     except (KeyError, TypeError, ValueError):
         raise CustodyAway(
@@ -79,9 +81,9 @@ def signature_headers(
     body: bytes,
     now: datetime.datetime,
 ) -> dict[str, str]:
-    """The headers, with those that sign a POST of *body* to KMS with AWS Signature Version 4.
+    """Return the headers for a POST of *body* to KMS, signed with AWS Signature Version 4.
 
-    :param headers: all are signed; lower-case names, and no ``host``.
+    :param headers: the headers to sign, with lower-case names and without ``host``.
     :param now: in UTC.
     """
     stamp = now.strftime("%Y%m%dT%H%M%SZ")
@@ -92,7 +94,7 @@ def signature_headers(
         signed["x-amz-security-token"] = credentials.session_token
     names = ";".join(sorted(signed))
     lines = [f"{name}:{' '.join(signed[name].split())}" for name in sorted(signed)]
-    # The empty ones are the query, and the end of the headers.
+    # The empty strings are the query string and the end of the headers.
     canonical = ["POST", parts.path or "/", "", *lines, "", names, hashlib.sha256(body).hexdigest()]
     digest = hashlib.sha256("\n".join(canonical).encode()).hexdigest()
     key = f"AWS4{credentials.secret_key}".encode()
@@ -106,10 +108,10 @@ def signature_headers(
 
 
 class HostKms(Kms):
-    """Unwraps only.
+    """Unwraps keys with AWS KMS on a host, using its instance role. It cannot wrap.
 
-    :param endpoints: URLs for each key, tried in this order.
-    :param imds: URL of the instance metadata service.
+    :param endpoints: the KMS URLs for each key, tried in order.
+    :param imds: the URL of the instance metadata service.
     """
 
     def __init__(
@@ -123,40 +125,43 @@ class HostKms(Kms):
     ) -> Mapping[str, Any]:
         body = json.dumps(request, default=lambda data: base64.b64encode(data).decode()).encode()
         status, content = self._exchange(action, key, body)
-        answer: Any = None
+        response: Any = None
         with suppress(ValueError):
-            answer = json.loads(content)
-        if not isinstance(answer, dict):
+            response = json.loads(content)
+        if not isinstance(response, dict):
             raise CustodyAway(
                 f"KMS at {' or '.join(self._endpoints[key])} answers HTTP {status} without a valid "
                 "JSON body: check that custody_kms_endpoint points to AWS KMS, and that no proxy "
                 "intercepts the request"
             )
         if status != 200:
-            code = re.sub(r"[^A-Za-z]", "", str(answer.get("__type", "")).rpartition("#")[2])
-            said = str(answer.get("message", answer.get("Message", "")))
-            raise refusal(code, said, status, f"kms:{action}", key, context)
-        return answer | {"Plaintext": base64.b64decode(str(answer.get("Plaintext", "")))}
+            code = re.sub(r"[^A-Za-z]", "", str(response.get("__type", "")).rpartition("#")[2])
+            message = str(response.get("message", response.get("Message", "")))
+            raise refusal(code, message, status, f"kms:{action}", key, context)
+        return response | {"Plaintext": base64.b64decode(str(response.get("Plaintext", "")))}
 
     def _exchange(self, action: str, key: str, body: bytes) -> tuple[int, bytes]:
         credentials, tls = instance_role(self._imds), checks.trusting("", "the system")
         headers = {
             "content-type": "application/x-amz-json-1.1", "x-amz-target": f"TrentService.{action}"
         }  # fmt: skip
-        away = None
+        last_error = None
         for url in self._endpoints[key]:
             now = datetime.datetime.now(datetime.timezone.utc)
             signed = signature_headers(credentials, key.split(":")[3], url, headers, body, now)
             try:
                 return exchange("KMS", "custody_kms_endpoint", "POST", url, signed, body, tls)
             except CustodyAway as error:
-                away = error
-        assert away is not None
-        raise away
+                last_error = error
+        assert last_error is not None
+        raise last_error
 
 
 def _former(settings: Mapping[str, Any], key: str) -> str:
-    """Earlier releases wrote down the endpoint of the first key's region, or none."""
+    """Return the KMS endpoint for a key, from settings that an earlier release wrote.
+
+    Those settings have an endpoint only for the first key's region, or none.
+    """
     _, partition, _, region, *_ = key.split(":")
     if region == settings["kms_keys"][0].split(":")[3] and settings.get("kms_endpoint"):
         return str(settings["kms_endpoint"])
@@ -164,10 +169,13 @@ def _former(settings: Mapping[str, Any], key: str) -> str:
 
 
 def at_boot(settings: Mapping[str, Any], _identity: str) -> HostKms:
-    """AWS knows a host by the role of its instance."""
+    """Create the KMS custody with which a host unwraps its own keys at boot.
+
+    It needs no credential file: AWS authenticates the host by its instance role.
+    """
     keys = settings["kms_keys"]
     endpoints = settings.get("kms_endpoints") or {key: [_former(settings, key)] for key in keys}
-    for url in (url for some in endpoints.values() for url in some):
+    for url in (url for urls in endpoints.values() for url in urls):
         parts = urlsplit(url)
         if parts.scheme != "https" and parts.hostname not in ("127.0.0.1", "localhost"):
             raise CustodyError(

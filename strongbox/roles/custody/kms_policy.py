@@ -1,8 +1,8 @@
-"""Least-privilege policies for a KMS key of custody, to be put into place by an administrator.
+"""Builds least-privilege AWS policies for the KMS wrapping key, for an administrator to install.
 
-Who may do what: administrators run the key and can use it for nothing; the operator wraps and
-unwraps keys of the cluster; a host unwraps only its own machine keys, and recovery keys never. The
-encryption context decides, which KMS checks and CloudTrail logs.
+Administrators manage the key but cannot use it. The operator wraps and unwraps the cluster's keys.
+A host unwraps only its own machine keys, never recovery keys. The policies match on the encryption
+context, which KMS enforces and CloudTrail logs.
 """
 
 from __future__ import annotations
@@ -48,15 +48,15 @@ _ALL_USE = ("kms:Decrypt", "kms:Encrypt", "kms:GenerateDataKey*", "kms:ReEncrypt
 _ROLE = re.compile(r"arn:aws[a-z-]*:iam::[0-9]{12}:role/[A-Za-z0-9+=,.@_/-]+")
 _ROLE_NAME_LIMIT = 64
 CONTEXT = "kms:EncryptionContext:strongbox"
-LIMIT = 32_768  # bytes of a key's policy; AWS raises it for nobody
+LIMIT = 32_768  # bytes in a key policy; AWS does not raise this quota
 
 
 class PolicyError(OperatorError, ValueError):
-    """A policy that AWS would refuse; one line with what to do."""
+    """A policy would be invalid or unsafe. The message is one line that names the fix."""
 
 
 def check_role(role: str) -> None:
-    """:raises PolicyError: when AWS would not take it for a role's ARN."""
+    """Raise `PolicyError` unless *role* is a valid IAM role ARN."""
     if not _ROLE.fullmatch(role):
         raise PolicyError(
             f"{role} is not the ARN of a role: write it as arn:aws:iam::ACCOUNT:role/NAME"
@@ -70,17 +70,19 @@ def check_role(role: str) -> None:
 
 
 def in_account_of(key_arn: str, role: str) -> str:
-    """A role's ARN with ACCOUNT in it, for that of a key."""
+    """Return a role ARN with its ACCOUNT placeholder and its partition taken from a KMS
+    key's ARN.
+    """
     partition, account = key_arn.split(":")[1], key_arn.split(":")[4]
     return role.replace("ACCOUNT", account).replace("arn:aws:", f"arn:{partition}:", 1)
 
 
 @dataclass(frozen=True)
 class Principals:
-    """ARNs of the roles; ``controller`` is the operator's.
+    """The IAM role ARNs in a key policy: administrator, operator (``controller``) and hosts.
 
-    :param hosts: host name (common_hostname) -> the role of its instance profile; empty unless
-        hosts unlock themselves.
+    :param hosts: host name (common_hostname) -> the role of its instance profile. Empty unless
+        hosts unlock their own volumes.
     """
 
     admin: str
@@ -104,11 +106,11 @@ class Principals:
 
 
 def key_policy(key_arn: str, cluster: str, principals: Principals) -> Policy:
-    """For ``aws kms put-key-policy``."""
+    """Return the policy of the KMS wrapping key, for ``aws kms put-key-policy``."""
     partition, account = key_arn.split(":")[1], key_arn.split(":")[4]
     root = f"arn:{partition}:iam::{account}:root"
     statements = [
-        # Not kms:*, the default, with which any IAM policy of the account could allow Decrypt.
+        # Not the default kms:*, which would let any IAM policy in the account allow Decrypt.
         key_statement("AccountCanRecoverAdministration", root, ADMINISTRATION),
         key_statement("Administration", principals.admin, ADMINISTRATION),
         key_statement("ControllerLooks", principals.controller, _LOOK),
@@ -127,9 +129,9 @@ def key_policy(key_arn: str, cluster: str, principals: Principals) -> Policy:
 
 
 def printed(policy: Policy | Sequence[Policy], remedy: str, most: int = LIMIT) -> str:
-    """As JSON; what would be too long without line breaks.
+    """Return a policy as indented JSON, or as compact JSON if that would exceed *most* bytes.
 
-    :raises PolicyError: when AWS would not take it as that of a key.
+    :raises PolicyError: if even the compact form is too long for AWS.
     """
     text = json.dumps(policy, indent=2)
     if len(text) > most:
@@ -142,14 +144,16 @@ def printed(policy: Policy | Sequence[Policy], remedy: str, most: int = LIMIT) -
 
 
 def controller_policy(key_arn: str, cluster: str) -> Policy:
-    """For the operator's role; needed only if the key is of another account."""
+    """Return the IAM policy for the operator's role, needed only if the key is in another
+    account.
+    """
     return _role_policy(
         _statement(_LOOK, key_arn), _statement(CONTROLLER, key_arn, _only(cluster=cluster))
     )
 
 
 def host_policy(key_arn: str, cluster: str, host: str) -> Policy:
-    """For the role of one host's instance profile."""
+    """Return the IAM policy that lets one host's instance role unwrap its own machine keys."""
     return _role_policy(_statement(HOST, key_arn, _of_host(cluster, host)))
 
 
@@ -163,9 +167,9 @@ def key_statement(
     actions: Sequence[str],
     condition: Policy | None = None,
 ) -> Policy:
-    """Of a key's own policy."""
-    who = principal if isinstance(principal, str) else list(principal)
-    head = {"Sid": sid, "Effect": "Allow", "Principal": {"AWS": who}}
+    """Return an Allow statement for a KMS key policy."""
+    principals = principal if isinstance(principal, str) else list(principal)
+    head = {"Sid": sid, "Effect": "Allow", "Principal": {"AWS": principals}}
     return head | _statement(actions, "*", condition)
 
 
@@ -175,9 +179,10 @@ def _statement(actions: Sequence[str], resource: str, condition: Policy | None =
 
 
 def _of_host(cluster: str, host: str) -> Policy:
+    """Return a policy condition that matches only one host's machine keys."""
     return _only(cluster=cluster, host=host, purpose="volume")
 
 
 def _only(**context: str) -> Policy:
-    """For keys that were wrapped for such a `KeyContext`."""
+    """Return a policy condition that matches keys wrapped with the given `KeyContext` fields."""
     return {"StringEquals": {f"{CONTEXT}:{field}": value for field, value in context.items()}}

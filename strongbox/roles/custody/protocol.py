@@ -1,7 +1,7 @@
-"""Who can unwrap a key: what every custody implementation offers, and the shape of what it makes.
+"""The interface for wrapping and unwrapping keys (`Custody`), with its data types and errors.
 
-A wrapped key is safe to show and to keep anywhere: in a LUKS2 token on the disk that it opens, or
-in a record on the operator's machine. Pure: no pyinfra, no host.
+A wrapped key is safe to print and to store anywhere: in a LUKS2 token on the disk that it opens, or
+in a key backup on the operator's machine. Pure: no pyinfra, no host access.
 """
 
 from __future__ import annotations
@@ -12,32 +12,34 @@ from collections.abc import Mapping
 from dataclasses import dataclass
 from typing import Any, Protocol
 
-KEY_BYTES = 64  # of a volume key: as many as aes-xts-plain64 with 512 bits has
+KEY_BYTES = 64  # the size of a 512-bit aes-xts-plain64 key
 _BASE64 = re.compile(r"[A-Za-z0-9+/]+={0,2}")
 
 
 class CustodyError(Exception):
-    """A key that cannot be wrapped or unwrapped; one line with what to do, and never the key."""
+    """A key could not be wrapped or unwrapped. The one-line message names the fix, never
+    the key.
+    """
 
 
 class CustodyAway(CustodyError):
-    """The key service did not answer or cannot serve now: trying later may help."""
+    """The key service is unreachable or temporarily unavailable; retrying later may help."""
 
 
 class LoginRefused(CustodyError):
-    """The service does not let in who asks, and may lock out who soon tries again."""
+    """The key service refused the login. Retrying soon may lock the account out."""
 
 
 class WrappedForOthers(CustodyError):
-    """Whoever asks may wrap, and can unwrap nothing."""
+    """The operator can wrap keys but has no age identity that is allowed to unwrap them."""
 
 
 @dataclass(frozen=True)
 class KeyContext:
-    """What a key is for. A wrapped key can be unwrapped only under the context it was made for.
+    """Identifies a key by cluster, host, volume and purpose. Unwrapping requires the same context.
 
-    :param purpose: ``volume`` (opens it at boot or for the operator), ``recovery`` (opens it when
-        all else fails), ``header`` (seals backups of the volume's header).
+    :param purpose: ``volume`` (the machine key, which normally opens the volume), ``recovery`` (the
+        key for emergencies) or ``header`` (encrypts backups of the LUKS header).
     """
 
     cluster: str
@@ -46,12 +48,12 @@ class KeyContext:
     purpose: str
 
     def as_dict(self) -> dict[str, str]:
-        """As AWS KMS takes it for an encryption context; it is logged there in clear."""
+        """Return the fields as an AWS KMS encryption context. AWS logs them in clear text."""
         return {f"strongbox:{field}": value for field, value in vars(self).items()}
 
     @classmethod
     def from_dict(cls, data: Any) -> KeyContext:
-        """:raises ValueError: for anything but what `as_dict` makes."""
+        """Parse the output of `as_dict`; raise ValueError for anything else."""
         if isinstance(data, dict) and all(isinstance(item, str) for item in data.values()):
             fields = (data.get(f"strongbox:{field}", "") for field in cls.__dataclass_fields__)
             context = cls(*fields)
@@ -66,10 +68,10 @@ class KeyContext:
 
 @dataclass(frozen=True)
 class WrappedKey:
-    """A key that only custody can open.
+    """An encrypted key, with the scheme and the ID of the key that wrapped it.
 
-    :param scheme: which implementation made it: ``age``, ``aws-kms``, ``kmip`` or ``vault``.
-    :param key_id: under what: a key service's key, or a digest of the age recipients.
+    :param scheme: the implementation that wrapped it: ``age``, ``aws-kms``, ``kmip`` or ``vault``.
+    :param key_id: the key service's wrapping key, or a digest of the age recipients.
     :param ciphertext: base64.
     """
 
@@ -78,12 +80,15 @@ class WrappedKey:
     ciphertext: str
 
     def as_dict(self) -> dict[str, str]:
-        """As it lies in a LUKS2 token or a record."""
+        """Return the fields as they are stored in a LUKS2 token or a key backup."""
         return {"scheme": self.scheme, "key_id": self.key_id, "ciphertext": self.ciphertext}
 
     @classmethod
     def from_dict(cls, data: Mapping[str, Any]) -> WrappedKey:
-        """:raises CustodyError: for what is not a wrapped key; the caller adds what to do."""
+        """Parse a wrapped key from a LUKS2 token or a key backup.
+
+        :raises CustodyError: if the fields are invalid. The caller adds the fix to the message.
+        """
         values = [data.get(field) for field in ("scheme", "key_id", "ciphertext")]
         if not all(isinstance(value, str) and value for value in values):
             raise CustodyError("its wrapped key lacks scheme, key_id or ciphertext")
@@ -94,40 +99,49 @@ class WrappedKey:
 
 
 class Custody(Protocol):
-    """Wraps and unwraps keys. Every method may ask a person or a service, so none is called while
-    a run is only planned, except `describe` and `is_current`, which ask nobody."""
+    """The interface for wrapping and unwrapping keys.
+
+    Methods may prompt the operator or contact a key service, so they must not be called while a run
+    is only being planned. `describe` and `is_current` do neither and are always safe.
+    """
 
     def new_key(self, context: KeyContext) -> tuple[bytes, WrappedKey]:
-        """A new random key of `KEY_BYTES` bytes, and the same wrapped."""
+        """Generate a random key of `KEY_BYTES` bytes, and return it both plain and wrapped."""
         key = secrets.token_bytes(KEY_BYTES)
         return key, self.wrap(key, context)
 
     def wrap(self, key: bytes, context: KeyContext) -> WrappedKey:
-        """Wraps a key that exists, such as a recovery key."""
+        """Encrypt an existing key, such as a recovery key, and bind it to its context."""
 
     def unwrap(self, wrapped: WrappedKey, context: KeyContext) -> bytes:
-        """
-        :raises CustodyAway: when the service cannot be asked now.
-        :raises CustodyError: when it was wrapped for another context, or may not be unwrapped.
+        """Decrypt a wrapped key and return it.
+
+        :raises CustodyAway: if the key service is temporarily unavailable.
+        :raises CustodyError: if the key was wrapped for another context, or unwrapping is not
+            permitted.
         """
 
     def rotate(self, wrapped: WrappedKey, context: KeyContext) -> WrappedKey:
-        """The same key wrapped under the present recipients or KMS key."""
+        """Rewrap a key under the current age recipients or wrapping key. The key itself is
+        unchanged.
+        """
         return self.wrap(self.unwrap(wrapped, context), context)
 
     def is_current(self, wrapped: WrappedKey) -> bool:
-        """Whether `rotate` would wrap it under what it is wrapped under already."""
+        """Return whether a key is already wrapped under the current age recipients or
+        wrapping key.
+        """
 
     def describe(self) -> str:
-        """Say who can unwrap, without any secret.
+        """Return a description of who can unwrap keys, without any secret.
 
-        Do not reword it: by default it also names the holder's file in ``custody/tried/``.
+        Do not reword the text: by default it also names the holder's file in ``custody/tried/``.
         """
 
     def holders(self) -> tuple[str, ...]:
-        """Each who can unwrap alone, by a name that nobody else has. Asks nobody."""
+        """Return a unique name for each party that can unwrap keys alone. Contacts no service."""
         return (self.describe(),)
 
     def opened_as(self) -> tuple[str, ...]:
-        """Those of them as whom this one unwraps."""
+        """Return the `holders` whose credentials this instance unwraps with."""
         return self.holders()

@@ -1,4 +1,4 @@
-"""Keeps the AWS libraries from logging what they send and receive: at DEBUG that is the key."""
+"""Silences the AWS libraries' logging, which at DEBUG level would include plaintext keys."""
 
 from __future__ import annotations
 
@@ -17,14 +17,14 @@ _saved: dict[logging.Logger, int] = {}
 
 @contextmanager
 def quiet() -> Iterator[None]:
-    """Nothing is logged by these libraries inside, whatever level they or their parts were set to.
+    """Disable all loggers of the AWS libraries inside the block, whatever their levels are.
 
-    Safe for threads and greenlets: levels come back when the last one leaves.
+    Safe for threads and greenlets: the levels are restored when the last one leaves the block.
     """
     global _depth
     with _lock:
         _depth += 1
-        # Each, as one with a level of its own does not follow its parent's.
+        # Include child loggers: one with its own level ignores its parent's.
         for name in (*_LIBRARIES, *logging.root.manager.loggerDict):
             if name.partition(".")[0] in _LIBRARIES:
                 logger = logging.getLogger(name)

@@ -1,10 +1,10 @@
-"""The two kinds of record files: how they are written and read, and what makes one unusable.
+"""Reads, writes and validates the two key backup file formats: recovery keys and LUKS headers.
 
-``recovery-EPOCH.json`` is one JSON object. ``header-EPOCH.sealed`` begins with one as its first
-line, and the rest is the volume's header, compressed (zlib) and then sealed with AES-256-GCM. Both
-objects have ``format``, ``context``, ``uuid``, ``epoch`` and a wrapped key's three fields; that of
-a sealed header also has ``nonce`` (base64) and ``sha256`` (of the header). All of them but the
-wrapped key are authenticated in a sealed header, so its key can be wrapped anew in place.
+``recovery-EPOCH.json`` is one JSON object. ``header-EPOCH.sealed`` has such an object as its first
+line, followed by the volume's LUKS header, compressed (zlib) and then encrypted with AES-256-GCM.
+Both objects have ``format``, ``context``, ``uuid``, ``epoch`` and a wrapped key's three fields; a
+header backup's also has ``nonce`` (base64) and ``sha256`` (of the header). A header backup
+authenticates all fields except the wrapped key, so that its key can be rewrapped in place.
 """
 
 from __future__ import annotations
@@ -30,7 +30,8 @@ from strongbox.roles.custody.protocol import CustodyError, KeyContext, WrappedKe
 FORMAT = 1
 RECOVERY, HEADER = "recovery", "header"
 NAME = re.compile(r"(recovery|header)-[1-9][0-9]{0,8}\.(json|sealed)")
-LONGEST_HEADER = 64 * 1024 * 1024  # bytes; LUKS2 makes 16 MiB, and 4 MiB at most are metadata
+# bytes; a default LUKS2 header has 16 MiB, at most 4 MiB of it metadata
+LONGEST_HEADER = 64 * 1024 * 1024
 _LONGEST_HEAD = 128 * 1024
 _LONGEST_FILE = LONGEST_HEADER + 1024 * 1024
 _AES_KEY = 32
@@ -38,12 +39,12 @@ _UUID = re.compile(r"[0-9a-f]{8}(-[0-9a-f]{4}){3}-[0-9a-f]{12}")
 
 
 class RecordError(OperatorError):
-    """A record that cannot be used or kept; one line with the file and what to do."""
+    """A key backup cannot be read or written. The one-line message names the file and the fix."""
 
 
 @contextmanager
 def reported(path: Path) -> Iterator[None]:
-    """Has the system's errors name the record or folder."""
+    """Re-raise an OSError as a `RecordError` that names the key backup or its folder."""
     try:
         yield
     except OSError as error:
@@ -55,11 +56,11 @@ def reported(path: Path) -> Iterator[None]:
 
 @dataclass(frozen=True)
 class Head:
-    """What a record says of itself.
+    """The first line of a key backup file: its context, LUKS UUID, epoch and wrapped key.
 
-    :param uuid: of the volume's LUKS header.
-    :param epoch: counts key changes from 1.
-    :param nonce: with `sha256` (hex), of a sealed header only.
+    :param uuid: the UUID of the volume's LUKS header.
+    :param epoch: counts key changes, from 1.
+    :param nonce: like `sha256` (hex), set only for a header backup.
     """
 
     context: KeyContext
@@ -79,7 +80,7 @@ class Head:
         return json.dumps(self._authenticated() | self.wrapped.as_dict()).encode() + b"\n"
 
     def authenticated(self) -> bytes:
-        """What AES-GCM protects beside the header itself."""
+        """Return the metadata that AES-GCM authenticates along with the encrypted LUKS header."""
         return json.dumps(self._authenticated(), sort_keys=True).encode()
 
     def _authenticated(self) -> dict[str, Any]:
@@ -95,7 +96,7 @@ class Head:
 
 
 def check(head: Head) -> None:
-    """:raises RecordError: for what no record may have."""
+    """Raise `RecordError` if a key backup's epoch or LUKS UUID is invalid."""
     if head.epoch < 1:
         raise RecordError(
             f"epoch {head.epoch} of the {head.context}: epochs count from 1 (the epoch is the "
@@ -110,9 +111,9 @@ def check(head: Head) -> None:
 
 
 def seal(header: bytes, key: bytes, head: Head) -> tuple[Head, bytes]:
-    """A header backup as the content of its file, and the complete head of it.
+    """Compress and encrypt a LUKS header; return the completed metadata and the file's content.
 
-    :param key: fresh for this one; its first 32 bytes are used.
+    :param key: a new key for this backup only. Its first 32 bytes are used.
     """
     if not 0 < len(header) <= LONGEST_HEADER:
         raise RecordError(
@@ -127,22 +128,22 @@ def seal(header: bytes, key: bytes, head: Head) -> tuple[Head, bytes]:
 
 
 def unseal(head: Head, body: bytes, key: bytes) -> bytes:
-    """:raises RecordError: when anything about it was changed."""
+    """Return the LUKS header in a header backup; raise `RecordError` if the backup was modified."""
     try:
         data = AESGCM(key[:_AES_KEY]).decrypt(head.nonce, body, head.authenticated())
-        expand = zlib.decompressobj()
-        header = expand.decompress(data, LONGEST_HEADER)
+        decompressor = zlib.decompressobj()
+        header = decompressor.decompress(data, LONGEST_HEADER)
     except (InvalidTag, ValueError, zlib.error):
         raise damaged(head.path) from None
-    if not expand.eof or hashlib.sha256(header).hexdigest() != head.sha256:
+    if not decompressor.eof or hashlib.sha256(header).hexdigest() != head.sha256:
         raise damaged(head.path)
     return header
 
 
 def read(path: Path, body_limit: int = _LONGEST_FILE) -> tuple[Head, bytes]:
-    """A record's head and what follows it.
+    """Return a key backup file's validated metadata and the bytes that follow it.
 
-    :param body_limit: bytes of the latter to read.
+    :param body_limit: the maximum number of bytes to read after the metadata.
     """
     with reported(path):
         descriptor = os.open(path, os.O_RDONLY | os.O_CLOEXEC | os.O_NOFOLLOW | os.O_NONBLOCK)
@@ -160,7 +161,7 @@ def read(path: Path, body_limit: int = _LONGEST_FILE) -> tuple[Head, bytes]:
 
 
 def read_head(path: Path) -> Head:
-    """:raises RecordError: as `read`."""
+    """Return a key backup file's metadata; raise `RecordError` if it is unreadable or damaged."""
     return read(path, 1)[0]
 
 

@@ -1,7 +1,8 @@
-"""What the operator keeps of each volume: its wrapped recovery key and sealed header backups.
+"""Stores each volume's key backups: its wrapped recovery key and its encrypted LUKS headers.
 
-``<folder>/<host>/<volume>/recovery-<epoch>.json`` and ``header-<epoch>.sealed``. Without custody
-they open nothing, so they are safe to commit. Epochs never go down.
+The files are ``<folder>/<host>/<volume>/recovery-<epoch>.json`` and ``header-<epoch>.sealed``, on
+the operator's machine. They open nothing without the wrapping key, so they are safe to commit.
+Epochs never decrease.
 """
 
 from __future__ import annotations
@@ -29,18 +30,19 @@ __all__ = ["Header", "RecordError", "Records", "Recovery"]
 _SAFE = re.compile(r"[A-Za-z0-9][A-Za-z0-9._-]*")
 
 
-#: Names that `Head` has for inventories and deploys of an earlier release.
+#: Aliases of `Head` that inventories and deploys of an earlier release use.
 Recovery = Header = Head
-#: Is given a new record and its `Records.digest` before the file is written.
+#: A callback that receives a new backup and its `Records.digest` before the file is written.
 Announce = Callable[[Head, str], None]
 
 
 class Records:
-    """
-    Every method raises `RecordError` when a file is damaged, foreign or cannot be written. The
-    purpose of a context that is passed does not matter: each record has its own.
+    """The folder of wrapped recovery keys and encrypted LUKS header backups.
 
-    :param folder: custody_records_dir; made when the first record is put.
+    Every method raises `RecordError` if a file is damaged, belongs to another volume or cannot be
+    written. The `purpose` of a context argument is ignored: each kind of backup has its own.
+
+    :param folder: custody_records_dir. It is created with the first backup.
     """
 
     def __init__(self, folder: str | Path, custody: Custody) -> None:
@@ -55,9 +57,9 @@ class Records:
         key: bytes,
         announce: Announce | None = None,
     ) -> Head:
-        """Wraps a recovery key and keeps it; on the disk when this returns.
+        """Wrap a recovery key and save it. The file is synced to disk when this returns.
 
-        :param key: exactly what LUKS has as its passphrase (`RecoveryKey.passphrase`).
+        :param key: the exact LUKS passphrase (`RecoveryKey.passphrase`).
         """
         context = replace(context, purpose=RECOVERY)
         self._refuse_older(context, epoch)
@@ -65,7 +67,7 @@ class Records:
         return self._put(head, head.line(), announce)
 
     def recoveries(self, context: KeyContext) -> list[Head]:
-        """Newest first."""
+        """Return the metadata of a volume's recovery key backups, newest first."""
         return self._heads(replace(context, purpose=RECOVERY))
 
     def put_header(
@@ -76,9 +78,9 @@ class Records:
         header: bytes,
         announce: Announce | None = None,
     ) -> Head:
-        """Seals a header backup and keeps it; on the disk when this returns.
+        """Encrypt a LUKS header and save it. The file is synced to disk when this returns.
 
-        :param header: as ``cryptsetup luksHeaderBackup`` writes it.
+        :param header: the output of ``cryptsetup luksHeaderBackup``.
         """
         context = replace(context, purpose=HEADER)
         self._refuse_older(context, epoch)
@@ -87,22 +89,22 @@ class Records:
         return self._put(head, content, announce)
 
     def headers(self, context: KeyContext) -> list[Head]:
-        """Newest first."""
+        """Return the metadata of a volume's LUKS header backups, newest first."""
         return self._heads(replace(context, purpose=HEADER))
 
     def open_header(self, context: KeyContext, path: Path) -> bytes:
-        """The header backup in clear, as ``cryptsetup luksHeaderRestore`` takes it."""
+        """Return the decrypted LUKS header of a backup, for ``cryptsetup luksHeaderRestore``."""
         head, body = record_file.read(path)
         _same(head, replace(context, purpose=HEADER))
         return record_file.unseal(head, body, self._custody.unwrap(head.wrapped, head.context))
 
     def digest(self, head: Head) -> str:
-        """Returns the SHA-256 of a record, whatever line ending its first line has."""
-        present, body = record_file.read(head.path)
-        return hashlib.sha256(present.line() + body).hexdigest()
+        """Return the SHA-256 of a key backup, regardless of the line ending of its first line."""
+        stored, body = record_file.read(head.path)
+        return hashlib.sha256(stored.line() + body).hexdigest()
 
     def set_aside(self, head: Head) -> Path:
-        """Renames a record so that no command reads it, and returns its new path."""
+        """Rename a key backup to a hidden name that no command reads, and return the new path."""
         path = head.path.with_name(f".unused-{self.digest(head)[:8]}-{head.path.name}")
         with reported(head.path):
             head.path.rename(path)
@@ -110,21 +112,24 @@ class Records:
         return path
 
     def forget_before(self, context: KeyContext, epoch: int, only: str = "") -> None:
-        """Removes records older than *epoch*: an old header with an old key undoes a rotation.
+        """Delete key backups older than *epoch*, since an old header and an old key undo a
+        rotation.
 
-        Of each kind only when one of that epoch or a newer one is there: the last one never goes.
+        Backups of a kind are deleted only if one with that epoch or a newer one exists, so the last
+        one always remains.
 
-        :param only: ``recovery`` or ``header``, as each kind counts its own epochs.
+        :param only: ``recovery`` or ``header``, to delete one kind. Each kind counts its own
+            epochs.
         """
         for purpose in (only,) if only else (RECOVERY, HEADER):
-            found = self._heads(replace(context, purpose=str(purpose)))
-            if found and found[0].epoch >= epoch:
-                for head in found:
+            backups = self._heads(replace(context, purpose=str(purpose)))
+            if backups and backups[0].epoch >= epoch:
+                for head in backups:
                     if head.epoch < epoch:
                         _remove(head.path)
 
     def forget(self, context: KeyContext) -> None:
-        """Removes all records of a volume, for its crypto-erase; does nothing without any."""
+        """Delete all key backups of a volume, if it has any, as part of its crypto-erase."""
         for head in self._all(context):
             _remove(head.path)
         folder = self._volume_folder(context)
@@ -137,8 +142,10 @@ class Records:
                 folder.rmdir()
 
     def contexts(self, cluster: str) -> list[KeyContext]:
-        """Of every volume of the cluster that has a record, with an empty purpose."""
-        found = set()
+        """Return a `KeyContext`, with an empty purpose, for each volume of the cluster with a
+        backup.
+        """
+        volume_contexts = set()
         for path in sorted(self._folder.glob("[!.]*/[!.]*/[!.]*")):
             context = record_file.read_head(path).context
             folder = self._volume_folder(context)
@@ -147,13 +154,14 @@ class Records:
                     f"key backup {path} belongs to the {context}: move it to {folder}"
                 )
             if context.cluster == cluster:
-                found.add(replace(context, purpose=""))
-        return sorted(found, key=str)
+                volume_contexts.add(replace(context, purpose=""))
+        return sorted(volume_contexts, key=str)
 
     def rewrap(self, context: KeyContext) -> int:
-        """Wraps what is not under the present recipients or KMS key anew; how many those were.
+        """Rewrap a volume's key backups that are not under the current wrapping key; return how
+        many.
 
-        Each file is replaced at once, so whenever this ends it can be run again.
+        Each file is replaced atomically, so an interrupted call can be repeated.
         """
         changed = 0
         for head in self._all(context):
@@ -162,8 +170,8 @@ class Records:
             wrapped = self._custody.rotate(head.wrapped, head.context)
             self._prove(wrapped, head)
             with self._locked(context), reported(head.path):
-                present, body = record_file.read(head.path)
-                if present != head:
+                stored, body = record_file.read(head.path)
+                if stored != head:
                     raise RecordError(
                         f"key backup {head.path} changed during the rewrap: run it again when no "
                         "other run is changing keys"
@@ -173,8 +181,8 @@ class Records:
         return changed
 
     def _prove(self, wrapped: WrappedKey, head: Head) -> None:
-        """:raises CustodyError: unless it opens, to the key that the record has."""
-        # Operators may hand over to recipients of whom they are none.
+        """Raise `CustodyError` unless the rewrapped key unwraps to the same key as the backup's."""
+        # An operator who rewraps to other recipients only cannot unwrap the result.
         with suppress(WrappedForOthers):
             keys = [self._custody.unwrap(item, head.context) for item in (wrapped, head.wrapped)]
             if keys[0] != keys[1]:
@@ -185,11 +193,15 @@ class Records:
                 )
 
     def is_current(self, context: KeyContext) -> bool:
-        """Whether `rewrap` would change nothing; asks nobody."""
+        """Return whether all of a volume's backups use the current wrapping key. Contacts no
+        service.
+        """
         return all(self._custody.is_current(head.wrapped) for head in self._all(context))
 
     def _all(self, context: KeyContext) -> Iterator[Head]:
-        """Looks at header backups only when the recovery keys are done with."""
+        """Yield a volume's recovery key backups, and only then read and yield its header
+        backups.
+        """
         yield from self.recoveries(context)
         yield from self.headers(context)
 
@@ -203,12 +215,14 @@ class Records:
         return self._folder / context.host / context.volume
 
     def _heads(self, context: KeyContext) -> list[Head]:
-        """Of one kind, newest first."""
+        """Return the metadata of a volume's backups of one kind (the context's purpose), newest
+        first.
+        """
         folder = self._volume_folder(context)
         paths: list[Path] = []
         with reported(folder), suppress(FileNotFoundError):
             paths = [path for path in folder.iterdir() if not path.name.startswith(".")]
-        found = []
+        backups = []
         for path in paths:
             match = record_file.NAME.fullmatch(path.name)
             if not match:
@@ -216,8 +230,8 @@ class Records:
             if match[1] == context.purpose:
                 head = record_file.read_head(path)
                 _same(head, context)
-                found.append(head)
-        return sorted(found, key=lambda head: head.epoch, reverse=True)
+                backups.append(head)
+        return sorted(backups, key=lambda head: head.epoch, reverse=True)
 
     def _refuse_older(self, context: KeyContext, epoch: int) -> None:
         found = self._heads(context)
@@ -244,7 +258,10 @@ class Records:
 
     @contextmanager
     def _locked(self, context: KeyContext) -> Iterator[None]:
-        """Against another process; nothing inside may wait for a person or a service."""
+        """Lock a volume's backup folder against other processes.
+
+        Code that holds the lock must not wait for a prompt or a key service.
+        """
         folder = self._volume_folder(context)
         with ExitStack() as stack:
             with reported(folder):
@@ -259,7 +276,7 @@ def _remove(path: Path) -> None:
 
 
 def _sweep(folder: Path) -> None:
-    """Removes what a killed run left half written; only while the folder is locked."""
+    """Delete temporary files that a killed run left behind. The folder must be locked."""
     for pattern in (f".{RECOVERY}-*", f".{HEADER}-*"):
         for path in folder.glob(pattern):
             path.unlink(missing_ok=True)
@@ -274,7 +291,7 @@ def _same(head: Head, context: KeyContext) -> None:
 
 
 def _make_folders(folder: Path) -> None:
-    """Makes it and what is missing above, 0700, on the disk when this returns."""
+    """Create a folder and its missing parents with mode 0700, and sync them to disk."""
     missing = [item for item in (folder, *folder.parents) if not item.exists()]
     for item in reversed(missing):
         item.mkdir(mode=0o700, exist_ok=True)

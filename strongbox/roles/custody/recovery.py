@@ -1,12 +1,12 @@
-"""The recovery key of a volume, in the form in which people write it down and type it.
+"""Generates and parses a volume's recovery key, in a format that people can write down and type.
 
-32 random bytes and a checksum of 3 become 56 letters and digits in 14 groups::
+32 random bytes and a 3-byte checksum become 56 letters and digits in 14 groups::
 
     ABCD-EFGH-…-2345
 
-What LUKS gets as its passphrase is exactly this text, so it can be typed at a prompt of cryptsetup
-without any tool of ours. The checksum is CRC-24 (RFC 4880, section 6.1): it finds every change of
-one character or of neighbours, as those lie within 24 bits.
+The LUKS passphrase is exactly this text, so it can be typed at a cryptsetup prompt without
+strongbox. The checksum is CRC-24 (RFC 4880, section 6.1). It detects any change to one character or
+to neighbouring ones, as those are within 24 bits.
 """
 
 from __future__ import annotations
@@ -24,15 +24,17 @@ _LENGTH = (RANDOM_BYTES + _CHECK_BYTES) * 8 // 5
 
 
 class RecoveryKeyError(ValueError):
-    """A text that is no recovery key; the message never shows it."""
+    """A text is not a valid recovery key. The message never includes the text."""
 
 
 class RecoveryKey(Secret):
-    """A recovery key in its canonical text; `reveal` gives it."""
+    """A recovery key in its canonical text form, which `reveal` returns."""
 
     @property
     def passphrase(self) -> bytes:
-        """What LUKS and custody get: the text in ASCII, without a newline."""
+        """The key as the LUKS passphrase, which is also what gets wrapped: ASCII, without a
+        newline.
+        """
         return self.reveal().encode("ascii")
 
 
@@ -41,7 +43,7 @@ def generate() -> RecoveryKey:
 
 
 def from_bytes(data: bytes) -> RecoveryKey:
-    """:raises RecoveryKeyError: unless it is 32 bytes."""
+    """Return the recovery key for 32 random bytes; raise `RecoveryKeyError` for another length."""
     if len(data) != RANDOM_BYTES:
         raise RecoveryKeyError(
             f"a recovery key has {RANDOM_BYTES} bytes, not {len(data)}; this is a bug in "
@@ -52,7 +54,7 @@ def from_bytes(data: bytes) -> RecoveryKey:
 
 
 def parse(text: str) -> RecoveryKey:
-    """What a person typed: case, blanks and dashes do not matter."""
+    """Parse a typed recovery key and verify its checksum, ignoring case, whitespace and dashes."""
     plain = re.sub(r"[\s-]+", "", text).upper()
     if len(plain) != _LENGTH:
         raise RecoveryKeyError(

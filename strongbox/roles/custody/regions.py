@@ -1,6 +1,7 @@
-"""AWS's partitions, regions and KMS endpoints, as botocore's data has them.
+"""Looks up AWS regions and KMS endpoints in botocore's partition data.
 
-The data is read without botocore's modules: importing those takes longer than many commands.
+The data file is read directly, because importing botocore's modules takes longer than many commands
+do.
 """
 
 from __future__ import annotations
@@ -13,13 +14,16 @@ from typing import Any
 _PARTITIONS: list[dict[str, Any]] = json.loads(
     files("botocore").joinpath("data/partitions.json").read_text()
 )["partitions"]
-#: Every region there is or may come to be in a partition that botocore knows.
+#: Matches every current or future region name in the partitions that botocore knows.
 REGION = re.compile("|".join(partition["regionRegex"] for partition in _PARTITIONS))
 
 
 def kms_endpoint(region: str, *, dual_stack: bool = False) -> str:
-    """:param dual_stack: the one that has an IPv6 address too."""
-    of_region = (item for item in _PARTITIONS if re.fullmatch(item["regionRegex"], region))
-    # As botocore does with a region that it does not know.
-    domains = next(of_region, _PARTITIONS[0])["outputs"]
+    """Return the URL of KMS in a region.
+
+    :param dual_stack: return the endpoint that also has an IPv6 address.
+    """
+    matching = (item for item in _PARTITIONS if re.fullmatch(item["regionRegex"], region))
+    # Like botocore, use the first partition for an unknown region.
+    domains = next(matching, _PARTITIONS[0])["outputs"]
     return f"https://kms.{region}.{domains['dualStackDnsSuffix' if dual_stack else 'dnsSuffix']}"

@@ -1,7 +1,8 @@
-"""Describes age recipients and the keys of key services for the inventory, with their dates.
+"""Builds key inventory entries, with dates, for age recipients and for keys in key services.
 
-A key service is asked only with ``ask``, as a verification otherwise needs no credentials. The
-date of a service's key is that of its newest version, which is the one that encrypts.
+A key service is contacted only if `Use.ask` is set, because verification otherwise needs no
+credentials. The date of a service's key is that of its newest version, which is the one that
+encrypts.
 """
 
 from __future__ import annotations
@@ -23,9 +24,11 @@ _NOT_ASKED = "its key service is asked only if the key has a cryptoperiod"
 
 @dataclass(frozen=True)
 class Use:
-    """
-    :param name: what the key is called in this use, such as ``wrapping key``.
-    :param kind: None for a former key, which only decrypts.
+    """What a key is used for, as the key inventory reports it.
+
+    :param name: the key's label in this use, such as ``wrapping key``.
+    :param kind: None for a previous key, which only decrypts.
+    :param ask: whether to query the key service for the key's date.
     """
 
     name: str
@@ -35,7 +38,10 @@ class Use:
 
 
 def age_key(use: Use, recipient: str, setting: str, rotation: str) -> Key:
-    """:param setting: the one that lists the recipient."""
+    """Return the key inventory entry for an age recipient.
+
+    :param setting: the name of the setting that lists the recipient.
+    """
     return Key(
         id=recipient,
         name=f"{use.name} {recipient}",
@@ -54,8 +60,9 @@ def age_key(use: Use, recipient: str, setting: str, rotation: str) -> Key:
 def service_key(
     use: Use, key: str, service: str, rotation: str, read: Callable[[Key], Key] | None = None
 ) -> Key:
-    """
-    :param read: asks the service, and returns the key with its date. Raises `CustodyError`.
+    """Return the key inventory entry for a key in a key service, with its date if `use.ask` is set.
+
+    :param read: queries the service and returns the entry with its date, or raises `CustodyError`.
     """
     declared = Key(
         id=key,
@@ -79,14 +86,19 @@ def service_key(
 
 
 def kms_key(use: Use, arn: str, endpoint: str = "") -> Key:
-    def read(key: Key) -> Key:
+    def fetch_key_date(key: Key) -> Key:
         return replace(key, created=_kms_date(arn, endpoint))
 
     rotation = f"aws kms rotate-key-on-demand {as_option(arn)}"
-    return replace(service_key(use, arn, "AWS KMS", rotation, read), algorithm=AES_256_GCM)
+    return replace(
+        service_key(use, arn, "AWS KMS", rotation, fetch_key_date), algorithm=AES_256_GCM
+    )
 
 
 def _kms_date(arn: str, endpoint: str) -> datetime.date:
+    """Return the date of a KMS key's latest rotation, or of its creation if it was never
+    rotated.
+    """
     from botocore.exceptions import ClientError
 
     try:
@@ -94,7 +106,9 @@ def _kms_date(arn: str, endpoint: str) -> datetime.date:
             kms = aws_kms.client(aws_kms.region_of(arn), endpoint)
             metadata = kms.describe_key(KeyId=arn)["KeyMetadata"]
             pages = kms.get_paginator("list_key_rotations").paginate(KeyId=arn)
-            rotations = [it.get("RotationDate") for page in pages for it in page["Rotations"]]
+            rotations = [
+                rotation.get("RotationDate") for page in pages for rotation in page["Rotations"]
+            ]
     except Exception as error:  # credential providers raise errors of their own
         code = type(error).__name__
         if isinstance(error, ClientError):
@@ -115,11 +129,14 @@ def _kms_date(arn: str, endpoint: str) -> datetime.date:
 
 
 def vault_key(use: Use, key: str, address: str, client: Callable[[], VaultClient]) -> Key:
-    """:param key: as NAMESPACE/MOUNT/NAME, the first only where there is one."""
+    """Return the key inventory entry for a Vault transit key.
+
+    :param key: NAMESPACE/MOUNT/NAME, or MOUNT/NAME without namespaces.
+    """
     mount, _, name = key.rpartition("/")
     path = f"{mount}/keys/{name}"
 
-    def read(found: Key) -> Key:
+    def fetch_key_details(found: Key) -> Key:
         try:
             data = client().ask(path)
             created = datetime.datetime.fromtimestamp(
@@ -143,8 +160,8 @@ def vault_key(use: Use, key: str, address: str, client: Callable[[], VaultClient
         )
 
     rotation = f"vault write -address={address} -f {path}/rotate"
-    return service_key(use, key, f"Vault at {address}", rotation, read)
+    return service_key(use, key, f"Vault at {address}", rotation, fetch_key_details)
 
 
-#: As `kms_key`, but asks once in a run for a key that all hosts use.
+#: A cached `kms_key`, so that a key that all hosts use is queried once per run.
 shared_kms_key = cache(kms_key)

@@ -1,4 +1,4 @@
-"""Settings of custody: who holds the keys of the volumes."""
+"""The `custody_*` settings, which select how the volumes' keys are wrapped."""
 
 from __future__ import annotations
 
@@ -19,40 +19,41 @@ if TYPE_CHECKING:
 
 
 class CustodySettings(Vault, Kmip, AwsKms, Age):
-    """Those of every kind, each with a class of its own; what is asked of it the chosen one does.
+    """The settings of all kinds of custody. Methods delegate to the kind that `custody_kind`
+    selects.
 
-    Settings of others that are there as well let those unwrap what they wrapped.
+    Any other kind whose settings are still present can unwrap the keys that it wrapped.
     """
 
     @model_validator(mode="after")
     def _kind_is_known(self) -> Self:
         if self.kind not in CUSTODIANS:
             raise ValueError(f"custody_kind: must be {' or '.join(map(repr, CUSTODIANS))}")
-        # The default is there for clusters without encrypted volumes too.
+        # The default kind needs no settings here: clusters without encrypted volumes have it too.
         if self.kind != Age.KIND and (missing := self.missing()):
             raise ValueError(missing)
         return self
 
     def custody(self) -> Custody:
-        found = CUSTODIANS[self.kind].custody(self)
+        combined = CUSTODIANS[self.kind].custody(self)
         for kind, custodian in CUSTODIANS.items():
             if kind != self.kind and any(getattr(self, field) for field in custodian.KEEP):
-                found = Succession(found, custodian.custody(self), custodian.SCHEME)
-        return found
+                combined = Succession(combined, custodian.custody(self), custodian.SCHEME)
+        return combined
 
     def missing(self) -> str:
-        """The setting without which nothing can be wrapped, and what to do; empty without one."""
+        """Return an error message for the first unset setting that wrapping requires, or ""."""
         needs = CUSTODIANS[self.kind].NEEDS.items()
         missing = (f"{self.key(name)}: {why}" for name, why in needs if not getattr(self, name))
         return next(missing, "")
 
     @property
     def vault_key_path(self) -> str:
-        """``custody_vault_key`` with its namespace."""
+        """``custody_vault_key``, prefixed with the Vault namespace."""
         return self._path(self.vault_key)
 
     def vault_client(self) -> VaultClient:
-        """Return a client that logs in as the operator when it is first used."""
+        """Return a Vault client that logs in as the operator when it is first used."""
         from strongbox.roles.custody.vault.client import VaultClient
 
         ca = self.certificates("vault_ca_file")
@@ -68,4 +69,4 @@ class CustodySettings(Vault, Kmip, AwsKms, Age):
 CUSTODIANS: dict[str, type[Custodian]] = {
     kind.KIND: kind for kind in reversed(CustodySettings.__bases__) if issubclass(kind, Custodian)
 }
-custody = CustodySettings.custody  # where deploys import it from
+custody = CustodySettings.custody  # re-exported for deploys

@@ -1,7 +1,7 @@
-"""Who has opened which volume's keys, and when.
+"""Logs recovery drills: when each key holder last unwrapped the keys of each volume.
 
-``<records>/tried/<digest>.json``, one file for each holder, so that operators who commit theirs do
-not meet. It holds no secret.
+The files are ``<records>/tried/<digest>.json`` and hold no secret. There is one per holder, so that
+operators' commits do not conflict.
 """
 
 from __future__ import annotations
@@ -25,10 +25,10 @@ def _path(folder: str | Path, holder: str) -> Path:
 
 
 def days(folder: str | Path, holder: str) -> Mapping[str, datetime.date]:
-    """When a holder last opened the keys of each volume, by ``HOST/VOLUME``.
+    """Return the date on which a holder last unwrapped each volume's keys, by ``HOST/VOLUME``.
 
     :param folder: custody_records_dir.
-    :raises RecordError: when its file cannot be read.
+    :raises RecordError: if the holder's file cannot be read.
     """
     path = _path(folder, holder)
     with reported(path):
@@ -45,16 +45,17 @@ def days(folder: str | Path, holder: str) -> Mapping[str, datetime.date]:
 
 
 def note(folder: str | Path, holders: Iterable[str], volume: str, day: datetime.date) -> None:
-    """
+    """Record that the holders unwrapped a volume's keys on the given day.
+
     :param volume: ``HOST/VOLUME``
-    :raises RecordError: when it cannot be written.
+    :raises RecordError: if a file cannot be written.
     """
     for holder in holders:
         path = _path(folder, holder)
         with reported(path):
             path.parent.mkdir(mode=0o700, parents=True, exist_ok=True)
             with files.locked(path.parent):
-                found = {**days(folder, holder), volume: day}
-                volumes = {name: str(found[name]) for name in sorted(found)}
+                dates = {**days(folder, holder), volume: day}
+                volumes = {name: str(dates[name]) for name in sorted(dates)}
                 text = json.dumps({"holder": holder, "volumes": volumes}, indent=1)
                 files.write(path, f"{text}\n".encode())

@@ -1,10 +1,11 @@
-"""EC2 and KMS through boto3: every request, and what there is in the words of `model`.
+"""The boto3 client for EC2 and KMS: sends all requests and converts responses to the `model` types.
 
-A dry run is given a client that cannot change anything: botocore is stopped before any request
-whose name does not begin with Describe, Get or List. Every error is one line with what to do.
+In a dry run the client cannot change anything: botocore is stopped before any request whose name
+does not begin with Describe, Get or List. Every error is one line that names the fix.
 
-EC2 and KMS show a change late: usually after seconds, sometimes after minutes, and an answer may be
-older than the one before. So it counts only once it shows what this run has changed.
+EC2 and KMS are eventually consistent: a change usually shows after seconds, sometimes after
+minutes, and a response may be older than the previous one. So a response is trusted only once it
+reflects the changes that this run has made.
 """
 
 from __future__ import annotations
@@ -43,13 +44,14 @@ from strongbox.roles.ebs.settings import EbsSettings
 T = TypeVar("T")
 _READING = ("Describe", "Get", "List")
 _ATTEMPTS = 7
-# Between two looks: twice as long each time.
+# The pause between polls doubles each time.
 _FIRST_PAUSE_S, _LONGEST_PAUSE_S = 1.0, 15.0
-# What is not seen for so long is taken for absent, and AWS that does not answer for away.
+# After this long, a resource that is not listed counts as absent, and AWS as unreachable if it does
+# not respond.
 _SETTLE_S = 60.0
-# CreateKey has no token that would make a second request harmless.
+# Never retried: CreateKey has no idempotency token.
 _ONCE = ("create_key",)
-# Where an answer of EC2 has what was asked for.
+# JMESPath to the resources in each of EC2's Describe responses.
 _PATHS = {
     "volumes": "Volumes[]",
     "snapshots": "Snapshots[]",
@@ -59,8 +61,10 @@ _PATHS = {
 
 @cache
 def _session(region: str) -> Any:
-    """One for an inventory, its deploy and all services: each would ask its user anew for a code,
-    and AWS takes none of them twice."""
+    """Return the one boto3 session that the inventory, the deploy and all AWS services share.
+
+    Each new session would prompt for another MFA code, and AWS accepts a code only once.
+    """
     return boto3.session.Session(region_name=region)
 
 
@@ -73,9 +77,10 @@ def _guard(model: Any, **_more: Any) -> None:
 
 
 class Aws:
-    """
-    :param dry: let no request through that could change anything.
-    :param wait_s: seconds that a volume may take to come to a state.
+    """Sends EC2 and KMS requests for one region, with retries and waits for eventual consistency.
+
+    :param dry: block every request that could change something.
+    :param wait_s: the timeout in seconds for a volume to reach a state.
     """
 
     def __init__(
@@ -95,14 +100,17 @@ class Aws:
             for once in (False, True)
         }
         self._identity: tuple[str, str] | None = None
-        # What this run has done: what volumes and snapshots must show by now; the keys it has made,
-        # with their clusters; and the attachment names of instances that it took or gave back.
+        # This run's changes: the fields that volumes and snapshots must show by now, the keys it
+        # created (ARN -> cluster), and the device names it took or released on each instance.
         self._changed: dict[str, dict[str, object]] = {}
         self._made: dict[str, str] = {}
         self._devices: dict[str, dict[str, bool]] = defaultdict(dict)
 
     def _client(self, service: str, *, once: bool = False) -> Any:
-        """:param once: one that sends no request a second time."""
+        """Return the cached boto3 client for an AWS service.
+
+        :param once: return a client that never retries a request.
+        """
         if (service, once) not in self._clients:
             retries: Any = {"mode": "standard", "total_max_attempts": 1 if once else _ATTEMPTS}
             config = Config(retries=retries, connect_timeout=10, read_timeout=60)
@@ -115,9 +123,10 @@ class Aws:
     def call(
         self, service: str, operation: str, *, done: Collection[str] = (), **arguments: Any
     ) -> Any:
-        """
-        :param done: codes of errors that say that it is so already, as after a run that was killed
-            or an answer that was lost.
+        """Send one AWS request and return its response, retrying a change on temporary errors.
+
+        :param done: error codes that mean the change is already made, for example by a killed run
+            or a request whose response was lost. For these, None is returned.
         """
         once = operation in _ONCE
 
@@ -131,7 +140,7 @@ class Aws:
 
         if once or operation.title().startswith(_READING):
             return send()
-        # What it names was seen, or just made: not every part of AWS may know it yet.
+        # Retry: the resource was just listed or created, so parts of AWS may not know it yet.
         return self.until(send, lambda _answer: True)
 
     def until(
@@ -140,38 +149,40 @@ class Aws:
         is_settled: Callable[[T], bool],
         patience_s: float | None = None,
     ) -> T:
-        """What there is once it is settled, or patience is over.
+        """Call *look* until *is_settled* accepts its result or time runs out; return the last
+        result.
 
-        :param patience_s: `wait_s` when left out.
-        :raises AwsError: for an error that does not pass, or not in time.
+        :param patience_s: the timeout in seconds; by default `wait_s`.
+        :raises AwsError: for a permanent error, or a temporary one that outlasts the timeout.
         """
-        answered = time.monotonic()
-        end = answered + (self.wait_s if patience_s is None else patience_s)
+        last_response = time.monotonic()
+        deadline = last_response + (self.wait_s if patience_s is None else patience_s)
         pause = _FIRST_PAUSE_S
         while True:
-            is_last = time.monotonic() >= end
+            is_last = time.monotonic() >= deadline
             try:
-                found = look()
-                if is_last or is_settled(found):
-                    return found
-                answered = time.monotonic()
+                result = look()
+                if is_last or is_settled(result):
+                    return result
+                last_response = time.monotonic()
             except AwsError as error:
                 if not may_pass(error):
                     raise
                 now = time.monotonic()
-                answered = now if code_of(error) else answered
-                if now >= min(end, answered + _SETTLE_S):
-                    # Without an answer whoever waits for this look would look again in vain.
+                last_response = now if code_of(error) else last_response
+                if now >= min(deadline, last_response + _SETTLE_S):
+                    # Drop the cause if AWS did not respond, so that an enclosing poll does not
+                    # retry in vain.
                     raise AwsError(str(error)) from (error.__cause__ if code_of(error) else None)
-            time.sleep(max(0, min(pause, end - time.monotonic())))
+            time.sleep(max(0, min(pause, deadline - time.monotonic())))
             pause = min(pause * 2, _LONGEST_PAUSE_S)
 
     def find(self, look: Callable[[], T | None]) -> T | None:
-        """What is there; None when it was looked for as long as a change usually takes to show."""
+        """Poll until *look* finds a resource; return None if it stays absent for up to a minute."""
         return self.until(look, lambda found: found is not None, min(_SETTLE_S, self.wait_s))
 
     def _all(self, service: str, operation: str, path: str, **arguments: Any) -> Iterator[Any]:
-        """What all pages of an answer have there."""
+        """Yield the items at the JMESPath *path* from all pages of a response."""
         try:
             pages = self._client(service).get_paginator(operation).paginate(**arguments)
             yield from pages.search(path)
@@ -181,21 +192,24 @@ class Aws:
     def _described(
         self, kind: str, where: Mapping[str, Sequence[str]], **arguments: Any
     ) -> Iterator[Any]:
-        """What EC2 has of a kind, as far as it has these values."""
+        """Yield the EC2 volumes, snapshots or instances that match the filters in *where*."""
         filters = [{"Name": name, "Values": list(values)} for name, values in where.items()]
         return self._all("ec2", f"describe_{kind}", _PATHS[kind], Filters=filters, **arguments)
 
-    # What there is
+    # Queries
 
     def identity(self) -> tuple[str, str]:
-        """Account number and partition of the credentials."""
+        """Return the AWS account number and partition of the credentials."""
         if self._identity is None:
-            found = self.call("sts", "get_caller_identity")
-            self._identity = str(found["Account"]), str(found["Arn"]).split(":")[1]
+            response = self.call("sts", "get_caller_identity")
+            self._identity = str(response["Account"]), str(response["Arn"]).split(":")[1]
         return self._identity
 
     def key(self, name: str, cluster: str) -> Key | None:
-        """:param name: ARN or ``alias/…``."""
+        """Return a KMS key with its rotation period and policy, or None if it does not exist.
+
+        :param name: an ARN or ``alias/…``.
+        """
         try:
             metadata = self.call("kms", "describe_key", KeyId=name)["KeyMetadata"]
         except AwsError as error:
@@ -203,14 +217,14 @@ class Aws:
                 return None
             raise
         arn = metadata["Arn"]
-        customer = metadata["KeyManager"] == "CUSTOMER"
-        ours = customer and self._is_ours(arn, cluster)
+        is_customer_managed = metadata["KeyManager"] == "CUSTOMER"
+        ours = is_customer_managed and self._is_ours(arn, cluster)
         days, policy = None, "{}"
-        if customer and metadata["KeyState"] == "Enabled":
+        if is_customer_managed and metadata["KeyState"] == "Enabled":
             days = self._rotation_days(arn, ours)
             if ours:
-                found = self.call("kms", "get_key_policy", KeyId=arn, PolicyName="default")
-                policy = found["Policy"]
+                response = self.call("kms", "get_key_policy", KeyId=arn, PolicyName="default")
+                policy = response["Policy"]
         return Key(
             arn=arn,
             state=metadata["KeyState"],
@@ -223,7 +237,9 @@ class Aws:
         )
 
     def _is_ours(self, arn: str, cluster: str) -> bool:
-        """Whether it has the cluster's tag; tags of another account's key cannot be read."""
+        """Return whether a KMS key has the cluster's tag. Tags in another account cannot
+        be read.
+        """
         if arn in self._made:
             return self._made[arn] == cluster
         if arn.split(":")[4] != self.identity()[0]:
@@ -232,23 +248,25 @@ class Aws:
         return {tag["TagKey"]: tag["TagValue"] for tag in tags}.get(CLUSTER) == cluster
 
     def _rotation_days(self, arn: str, ours: bool) -> int | None:
-        """None when it does not rotate, or others' key does not let this be seen."""
+        """Return a key's rotation period, or None if it is off or unreadable on someone
+        else's key.
+        """
         try:
-            found = self.call("kms", "get_key_rotation_status", KeyId=arn)
+            status = self.call("kms", "get_key_rotation_status", KeyId=arn)
         except AwsError as error:
             if not ours and code_of(error) in {*DENIED, "UnsupportedOperationException"}:
                 return None
             raise
-        days = found.get("RotationPeriodInDays", DEFAULT_ROTATION_DAYS)
-        return int(days) if found["KeyRotationEnabled"] else None
+        days = status.get("RotationPeriodInDays", DEFAULT_ROTATION_DAYS)
+        return int(days) if status["KeyRotationEnabled"] else None
 
     def keys_of(self, cluster: str) -> tuple[Key, ...]:
-        """Keys with the cluster's tag that are not about to be deleted; asks for each key there is,
-        unless this run has made one.
+        """Return the KMS keys that have the cluster's tag and are not pending deletion.
 
-        One whose tags may not be read is none of ours: those let their managers read them.
+        This queries every key in the region, unless this run has created one. A key whose tags are
+        unreadable is skipped: strongbox's key policy lets a key's managers read them.
         """
-        found = []
+        keys = []
         for arn in self._made or self._all("kms", "list_keys", "Keys[].KeyArn"):
             try:
                 ours = self._is_ours(arn, cluster)
@@ -257,57 +275,71 @@ class Aws:
                     continue
                 raise
             if ours:
-                found.append(self.key(arn, cluster))
-        return tuple(key for key in found if key is not None and key.state != "PendingDeletion")
+                keys.append(self.key(arn, cluster))
+        return tuple(key for key in keys if key is not None and key.state != "PendingDeletion")
 
     def account_default(self) -> tuple[bool, str]:
-        """Whether EBS encryption is on by default in this region, and under which key."""
+        """Return whether EBS encryption by default is on in this region, and the default
+        KMS key.
+        """
         on = self.call("ec2", "get_ebs_encryption_by_default")["EbsEncryptionByDefault"]
         return bool(on), str(self.call("ec2", "get_ebs_default_kms_key_id")["KmsKeyId"])
 
     def volumes(self, cluster: str) -> dict[Place, list[EbsDisk]]:
-        """Every volume with the cluster's tag, by the place that its tags name."""
+        """Return all EBS volumes with the cluster's tag, grouped by their host and volume tags."""
         where = {f"tag:{CLUSTER}": [cluster]}
         return self._shown(
             "vol-", lambda: _by_place(cluster, self._described("volumes", where), _disk)
         )
 
     def snapshots(self, cluster: str) -> dict[Place, list[Snapshot]]:
-        """This account's snapshots with the cluster's tag, oldest first."""
+        """Return this account's snapshots with the cluster's tag, by host and volume,
+        oldest first.
+        """
 
-        def look() -> dict[Place, list[Snapshot]]:
-            found = self._described("snapshots", {f"tag:{CLUSTER}": [cluster]}, OwnerIds=["self"])
-            oldest_first = sorted(found, key=lambda item: (item["StartTime"], item["SnapshotId"]))
+        def fetch() -> dict[Place, list[Snapshot]]:
+            described = self._described(
+                "snapshots", {f"tag:{CLUSTER}": [cluster]}, OwnerIds=["self"]
+            )
+            oldest_first = sorted(
+                described, key=lambda item: (item["StartTime"], item["SnapshotId"])
+            )
             return _by_place(cluster, oldest_first, _snapshot)
 
-        return self._shown("snap-", look)
+        return self._shown("snap-", fetch)
 
     def _shown(self, kind: str, look: Callable[[], dict[Place, list[T]]]) -> dict[Place, list[T]]:
-        """What there is, once all that this run has changed of that kind shows; after `wait_s` as
-        it is."""
+        """Poll a listing until it reflects this run's changes; after `wait_s`, return it as it is.
 
-        def late(found: Mapping[Place, list[Any]]) -> list[str]:
-            there = {item.id: item for items in found.values() for item in items}
+        :param kind: the prefix of the resource IDs, ``vol-`` or ``snap-``.
+        """
+
+        def stale_ids(found: Mapping[Place, list[Any]]) -> list[str]:
+            by_id = {item.id: item for items in found.values() for item in items}
             return [
                 name
                 for name, fields in self._changed.items()
-                if name.startswith(kind) and not (name in there and _shows(there[name], fields))
+                if name.startswith(kind) and not (name in by_id and _shows(by_id[name], fields))
             ]
 
-        found = self.until(look, lambda found: not late(found)) if self._changed else look()
-        for name in late(found):
+        found = self.until(look, lambda found: not stale_ids(found)) if self._changed else look()
+        for name in stale_ids(found):
             del self._changed[name]
         return found
 
     def instances(self, names: Sequence[str]) -> dict[str, Instance]:
-        """Those of the instances that there are; one that is terminated counts as there."""
+        """Return the EC2 instances with the given IDs that exist, including terminated
+        ones, by ID.
+        """
         return {item.id: item for item in self._instances({"instance-id": names})}
 
     def tagged_instances(self, cluster: str) -> list[Instance]:
-        """Those with the cluster's tag that are not gone for good: one that is stopped is a host
-        that is down, and still a member."""
-        there = ["pending", "running", "stopping", "stopped"]
-        return self._instances({f"tag:{CLUSTER}": [cluster], "instance-state-name": there})
+        """Return the EC2 instances with the cluster's tag, except terminated ones.
+
+        A stopped instance is a host that is down, but still a member of the cluster.
+        """
+        states = ["pending", "running", "stopping", "stopped"]
+        return self._instances({f"tag:{CLUSTER}": [cluster], "instance-state-name": states})
 
     def _instances(self, where: Mapping[str, Sequence[str]]) -> list[Instance]:
         return [
@@ -324,19 +356,21 @@ class Aws:
         ]
 
     def _taken(self, item: Mapping[str, Any]) -> tuple[str, ...]:
-        """Its attachment names, with what this run has changed of them."""
-        seen = {mapping["DeviceName"]: True for mapping in item.get("BlockDeviceMappings", [])}
-        now = {**seen, **self._devices[item["InstanceId"]]}
-        return tuple(name for name, taken in now.items() if taken)
+        """Return an instance's attachment device names, adjusted for this run's changes."""
+        reported = {mapping["DeviceName"]: True for mapping in item.get("BlockDeviceMappings", [])}
+        adjusted = {**reported, **self._devices[item["InstanceId"]]}
+        return tuple(name for name, taken in adjusted.items() if taken)
 
     # Changes
 
     def create_key(
         self, cluster: str, policy: Mapping[str, Any], more_tags: Mapping[str, str]
     ) -> str:
-        """Makes a key and returns its ARN; its tags come with it, so it is found again."""
+        """Create a KMS key and return its ARN. The same request tags it, so a later run can find
+        it.
+        """
         tags = {**more_tags, CLUSTER: cluster}
-        made = self.call(
+        response = self.call(
             "kms",
             "create_key",
             Description=f"EBS volumes of the Kafka cluster {cluster}",
@@ -345,7 +379,7 @@ class Aws:
             Policy=to_json(policy),
             Tags=[{"TagKey": name, "TagValue": value} for name, value in tags.items()],
         )
-        arn = str(made["KeyMetadata"]["Arn"])
+        arn = str(response["KeyMetadata"]["Arn"])
         self._made[arn] = cluster
         return arn
 
@@ -358,25 +392,28 @@ class Aws:
         copy_of: str = "",
         snapshot: str = "",
     ) -> str:
-        """Makes an encrypted volume and returns its id. That it became what was asked for is not
-        known before `wait_volume`: AWS accepts a key that it then cannot use."""
-        wanted, stage = settings.volumes[place.volume], Stage.COPY if copy_of else Stage.CURRENT
+        """Request an encrypted EBS volume and return its ID.
+
+        Success is not certain until `wait_volume` returns: AWS accepts a key that it later cannot
+        use.
+        """
+        desired, stage = settings.volumes[place.volume], Stage.COPY if copy_of else Stage.CURRENT
         tags = {**settings.tags, "Name": f"{place.cluster} {place.host} {place.volume}"}
         tags |= {**place.tags(), STATE: stage.value, **({COPY_OF: copy_of} if copy_of else {})}
         now = datetime.datetime.now(datetime.UTC)
-        token = client_token(place, f"{snapshot}/{zone}/{key}", wanted, now)
+        token = client_token(place, f"{snapshot}/{zone}/{key}", desired, now)
         arguments: dict[str, Any] = {
             "AvailabilityZone": zone,
-            "Size": wanted.size_gib,
-            "VolumeType": wanted.type,
-            "Iops": wanted.iops,
+            "Size": desired.size_gib,
+            "VolumeType": desired.type,
+            "Iops": desired.iops,
             "Encrypted": True,
             "KmsKeyId": key,
             "ClientToken": token,
             "TagSpecifications": _specifications("volume", tags),
         }
-        if wanted.type == "gp3":
-            arguments["Throughput"] = wanted.throughput_mib
+        if desired.type == "gp3":
+            arguments["Throughput"] = desired.throughput_mib
         if snapshot:
             arguments["SnapshotId"] = snapshot
         return str(self.call("ec2", "create_volume", **arguments)["VolumeId"])
@@ -390,14 +427,15 @@ class Aws:
         return self._snapshot("copy", place, of_volume, "encrypted", **source, **encrypted)
 
     def _snapshot(self, act: str, place: Place, volume: str, what: str, **arguments: Any) -> str:
-        made = self.call(
+        """Create or copy a snapshot, tagged with its source volume, and return its ID."""
+        response = self.call(
             "ec2",
             f"{act}_snapshot",
             Description=f"{volume} of {place.host}, {what}",
             TagSpecifications=_specifications("snapshot", {**place.tags(), COPY_OF: volume}),
             **arguments,
         )
-        return str(made["SnapshotId"])
+        return str(response["SnapshotId"])
 
     def mark(self, volume: str, stage: Stage) -> None:
         self.call(
@@ -406,7 +444,7 @@ class Aws:
         self._changed.setdefault(volume, {})["stage"] = stage
 
     def attach(self, volume: str, instance: str, device: str) -> None:
-        """Attaches the volume, if it is not, and waits until it is."""
+        """Attach a volume unless it is already attached, and wait for the attachment."""
         self._changed.pop(volume, None)
         where = {"VolumeId": volume, "InstanceId": instance, "Device": device}
         if self.call("ec2", "attach_volume", done=("VolumeInUse",), **where) is not None:
@@ -414,7 +452,7 @@ class Aws:
         self.wait_volume(volume, "in-use")
 
     def detach(self, volume: str, instance: str, device: str) -> None:
-        """Detaches the volume, if it is attached, and waits until it is not."""
+        """Detach a volume if it is attached, and wait until it is available."""
         self._changed.pop(volume, None)
         done = ("IncorrectState", "InvalidAttachment.NotFound")
         where = {"VolumeId": volume, "InstanceId": instance, "Device": device}
@@ -432,7 +470,9 @@ class Aws:
         is_settled: Callable[[T], bool],
         patience_s: float | None = None,
     ) -> T | None:
-        """The volume or snapshot once it is settled, or patience is over; None when it is gone."""
+        """Poll a volume or snapshot until it settles or time runs out; return it, or None if it is
+        gone.
+        """
 
         def find() -> T | None:
             found = self._described(f"{kind}s", {f"{kind}-id": [name]})
@@ -443,10 +483,10 @@ class Aws:
         )
 
     def wait_volume(self, volume: str, state: str) -> None:
-        """Polls until the volume is in that state, ``in-use`` being fully attached."""
-        wanted = {"state": state, **({"attachment": "attached"} if state == "in-use" else {})}
+        """Poll until a volume is in the given state; ``in-use`` means fully attached."""
+        expected = {"state": state, **({"attachment": "attached"} if state == "in-use" else {})}
         disk = self._wait(
-            "volume", volume, _disk, lambda disk: disk.state == "error" or _shows(disk, wanted)
+            "volume", volume, _disk, lambda disk: disk.state == "error" or _shows(disk, expected)
         )
         if disk is None:
             raise AwsError(
@@ -459,32 +499,32 @@ class Aws:
                 f"AWS: {volume} went to state error: EC2 could not use the KMS key, or lost the "
                 "volume: check CloudTrail for the cause, delete the volume, then run again"
             )
-        if not _shows(disk, wanted):
+        if not _shows(disk, expected):
             raise AwsError(
                 f"AWS: {volume} did not become {state} within {self.wait_s:g} s, it is "
                 f"{disk.state}: run again to wait for longer"
             )
-        self._changed.setdefault(volume, {}).update(wanted)
+        self._changed.setdefault(volume, {}).update(expected)
 
     def wait_snapshot(self, snapshot: str, patience_s: float) -> None:
-        found = self._wait(
+        latest = self._wait(
             "snapshot",
             snapshot,
             _snapshot,
             lambda item: item.state in ("completed", "error"),
             patience_s,
         )
-        if found is not None and found.state == "error":
+        if latest is not None and latest.state == "error":
             raise AwsError(
                 f"AWS: {snapshot} failed: EC2 could not read its source, or use the old or the "
                 "new KMS key: check both key policies, delete the snapshot, then run again"
             )
-        if found is None or found.state != "completed":
+        if latest is None or latest.state != "completed":
             raise AwsError(
                 f"AWS: {snapshot} is not complete after {patience_s:g} s "
-                f"({found.progress if found else 'not found'}): run again to wait for longer"
+                f"({latest.progress if latest else 'not found'}): run again to wait for longer"
             )
-        self._changed[snapshot] = {"state": found.state}
+        self._changed[snapshot] = {"state": latest.state}
 
 
 def _shows(item: object, fields: Mapping[str, object]) -> bool:
@@ -498,12 +538,12 @@ def _tags(item: Mapping[str, Any]) -> dict[str, str]:
 def _by_place(
     cluster: str, items: Iterable[Mapping[str, Any]], made: Callable[[Mapping[str, Any]], T]
 ) -> dict[Place, list[T]]:
-    """By the place that their tags name; none for any other."""
-    found: dict[Place, list[T]] = defaultdict(list)
+    """Convert AWS resources with *made*, and group them by their host and volume tags."""
+    groups: dict[Place, list[T]] = defaultdict(list)
     for item in items:
         tags = _tags(item)
-        found[Place(cluster, tags.get(HOST, ""), tags.get(VOLUME, ""))].append(made(item))
-    return found
+        groups[Place(cluster, tags.get(HOST, ""), tags.get(VOLUME, ""))].append(made(item))
+    return groups
 
 
 def _specifications(kind: str, tags: Mapping[str, str]) -> list[dict[str, Any]]:

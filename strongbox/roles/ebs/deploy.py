@@ -1,4 +1,4 @@
-"""EBS volumes: the key first, then each host's volumes; and the way out for unencrypted ones."""
+"""Orders the EBS operations: the KMS key, then each host's volumes; and volume re-encryption."""
 
 from __future__ import annotations
 
@@ -29,8 +29,9 @@ from strongbox.roles.ebs.swap import Step, next_step
 
 
 def provision(hosts: Hosts) -> None:
-    """Called by every host: refuses what must not be used before it changes anything, then makes
-    the key, and the volumes that are missing.
+    """Create the KMS key, then create and attach the missing EBS volumes. Call on every host.
+
+    An unusable key or volume is refused before anything is changed.
     """
     _require(hosts)
     once("EBS refusals", lambda: asked(lambda: _refuse(hosts)))
@@ -46,11 +47,12 @@ def reencrypt(
     delete_old: str,
     leader: Callable[[], str | None] = lambda: None,
 ) -> None:
-    """Called by every host: exchanges the volumes that are not encrypted under the key, one broker
-    after the other; with *delete_old* deletes what is left of that instead.
+    """Replace volumes that are not encrypted under the KMS key, one broker at a time.
 
-    :param services: what uses the volumes, by host; a host without one is refused.
-    :param leader: the host whose service leads the others, if any does.
+    Call on every host. With *delete_old*, delete that replaced volume and its snapshots instead.
+
+    :param services: by host, the service that uses its volumes. A host without one is refused.
+    :param leader: returns the host that leads the cluster, if there is one.
     """
     _require(hosts)
     if delete_old:
@@ -77,6 +79,7 @@ def _require(hosts: Hosts) -> None:
 
 
 def _settle_key(hosts: Hosts) -> None:
+    """Reconcile the KMS key on the first host, while all other hosts wait."""
     if host.name == _first(hosts):
         settled_key(name="EBS: KMS key", hosts=hosts)
     barrier(name="wait for all hosts: the KMS key is there", label="the KMS key is there")
@@ -87,7 +90,7 @@ def _first(hosts: Hosts) -> str:
 
 
 def _volumes(hosts: Hosts) -> list[tuple[str, str]]:
-    """Host and volume, of the hosts that the run works on."""
+    """Return (host, volume) for each declared EBS volume of the hosts in this run."""
     return [
         (name, volume)
         for name, node in sorted(hosts.items())
@@ -97,7 +100,7 @@ def _volumes(hosts: Hosts) -> list[tuple[str, str]]:
 
 
 def _refuse(hosts: Hosts) -> None:
-    """:raises EbsRefusal: when there is a key or volume that must not be used."""
+    """Raise `EbsRefusal` if the existing KMS key or any existing volume must not be used."""
     aws, any_node = client(hosts), next(iter(hosts.values()))
     key = work.look_at_key(aws, any_node).arn
     volumes = aws.volumes(any_node.cluster)
@@ -107,8 +110,8 @@ def _refuse(hosts: Hosts) -> None:
         node, volume = hosts[at[0]], at[1]
         place, mount = node.place(volume), node.mounts.get(volume)
         disk = plan_volume(place, node.settings, key, instances, volumes)
-        if disk and mount and (why := declared_device_problem(place, disk.id, mount.device)):
-            raise EbsRefusal(why)
+        if disk and mount and (problem := declared_device_problem(place, disk.id, mount.device)):
+            raise EbsRefusal(problem)
 
     each(_volumes(hosts), check)
 
@@ -116,14 +119,14 @@ def _refuse(hosts: Hosts) -> None:
 def _order(
     hosts: Hosts, services: Collection[str], leader: Callable[[], str | None] = lambda: None
 ) -> Sequence[tuple[str, str]]:
-    """Volumes to exchange, each with its host."""
+    """Return the (host, volume) pairs that need re-encryption, in the order to process them."""
     aws = client(hosts)
     key = key_of(aws, next(iter(hosts.values())))
 
     def first_step(at: tuple[str, str]) -> Step | None:
         name, volume = at
-        found = swap_of(aws, name, hosts[name], volume, key, lambda: False)
-        step = next_step(found) if found else None
+        reencryption = swap_of(aws, name, hosts[name], volume, key, lambda: False)
+        step = next_step(reencryption) if reencryption else None
         if step is not None and name not in services:
             raise EbsRefusal(
                 f"{hosts[name].place(volume)}: only brokers' volumes can be re-encrypted. To "
@@ -135,13 +138,13 @@ def _order(
         return step
 
     steps = {at: step for at, step in each(_volumes(hosts), first_step).items() if step}
-    leads = leader() if len(steps) > 1 else None
+    leader_host = leader() if len(steps) > 1 else None
     turns = foretold(
         Server(
             at,
             begun=step not in (Step.UNMOUNT, Step.STOP),
             serves=step is Step.STOP,
-            leads=at[0] == leads,
+            leads=at[0] == leader_host,
         )
         for at, step in steps.items()
     )

@@ -1,7 +1,7 @@
-"""Hosts of a cluster found by the tags of their EC2 instances: what inventories/aws.py is made of.
+"""Discovers a cluster's hosts and volumes by their EC2 tags, for inventories/aws.py.
 
 An instance has the tags ``strongbox:cluster``, ``strongbox:role`` (``broker``, ``controller``,
-``zookeeper`` or ``worker``, of Kafka Connect) and ``strongbox:number``.
+``zookeeper``, or ``worker`` for Kafka Connect) and ``strongbox:number``.
 """
 
 from __future__ import annotations
@@ -21,9 +21,10 @@ _NAMES = {"broker": "kafka", "controller": "controller", "zookeeper": "zk", "wor
 
 @dataclass(frozen=True)
 class Found:
-    """
+    """A cluster host that was found by the tags of its EC2 instance.
+
     :param name: such as ``kafka1`` or ``zk3``.
-    :param address, dns: private ones.
+    :param address, dns: the private IP address and DNS name.
     """
 
     name: str
@@ -36,14 +37,17 @@ class Found:
 
 
 def hosts(cluster: str, instances: Sequence[Instance]) -> list[Found]:
-    """:raises AwsError: with one line for each instance whose tags do not say what it is."""
+    """Return the hosts that the role and number tags of EC2 instances describe.
+
+    :raises AwsError: if there are no instances, or with one line for each invalid or duplicate tag.
+    """
     if not instances:
         raise AwsError(
             f"AWS: no instance has the tag strongbox:cluster={cluster} in this region and account: "
             "check the cluster's name, the region and the account (STRONGBOX_CLUSTER, "
             "AWS_REGION, AWS_PROFILE), or tag the instances (strongbox help aws)"
         )
-    problems, found = [], []
+    problems, discovered = [], []
     for item in sorted(instances, key=lambda item: item.id):
         role, number = item.tags.get(ROLE, ""), item.tags.get(NUMBER, "")
         if role not in _NAMES or not number.isascii() or not number.isdigit():
@@ -53,9 +57,11 @@ def hosts(cluster: str, instances: Sequence[Instance]) -> list[Found]:
             )
         else:
             name = f"{_NAMES[role]}{int(number)}"
-            found.append(Found(name, role, int(number), item.id, item.address, item.dns, item.zone))
+            discovered.append(
+                Found(name, role, int(number), item.id, item.address, item.dns, item.zone)
+            )
     owner: dict[str, str] = {}
-    for host in found:
+    for host in discovered:
         if host.name in owner:
             problems.append(
                 f"{owner[host.name]} and {host.instance} are both {host.name}: remove the "
@@ -64,16 +70,16 @@ def hosts(cluster: str, instances: Sequence[Instance]) -> list[Found]:
         owner.setdefault(host.name, host.instance)
     if problems:
         raise AwsError("\n".join(problems))
-    return sorted(found, key=lambda host: (host.role, host.number))
+    return sorted(discovered, key=lambda host: (host.role, host.number))
 
 
 def not_made(number: int) -> str:
-    """Stands for a volume that deploys/ebs.py has yet to make: there is no disk of that name."""
+    """Return a made-up ID, matching no disk, for a volume that deploys/ebs.py has yet to create."""
     return f"vol-{number:017x}"
 
 
 def present(disks: Sequence[EbsDisk]) -> str | None:
-    """Id of the volume that is, or is about to be, in its place; None when there is none."""
+    """Return the ID of the EBS volume that is in use or about to be, or None if there is none."""
     for stage in (Stage.SWAPPED, Stage.CURRENT, Stage.COPY):
         if found := [disk.id for disk in disks if disk.stage is stage]:
             return min(found)
@@ -83,15 +89,15 @@ def present(disks: Sequence[EbsDisk]) -> str | None:
 def layout(
     sizes: Mapping[str, int], tagged: Callable[[str], Sequence[EbsDisk]], **more: Any
 ) -> dict[str, dict[str, Any]]:
-    """A host's volumes_layout, with each device named by its serial.
+    """Return a host's volumes_layout, with each device named by its EBS serial number.
 
-    :param sizes: in GiB, by the volumes' names.
-    :param tagged: the volumes with the tags of the host's volume of that name.
+    :param sizes: volume name -> size in GiB.
+    :param tagged: returns the EBS volumes that are tagged as this host's volume of a given name.
     """
-    found = {}
+    volumes = {}
     for number, (name, size) in enumerate(sorted(sizes.items())):
         volume = present(tagged(name)) or not_made(number)
-        found[name] = {
+        volumes[name] = {
             "device": device_link(volume),
             "ebs_volume": volume,
             "encryption": "ebs",
@@ -99,9 +105,9 @@ def layout(
             "max_gib": size * 1.01,
             **more,
         }
-    return found
+    return volumes
 
 
 def discover(aws: Aws, cluster: str) -> list[Found]:
-    """:raises AwsError: when AWS could not be asked, or instances are tagged wrongly."""
+    """Query EC2 for the cluster's hosts; raise `AwsError` if that fails or their tags are wrong."""
     return hosts(cluster, aws.tagged_instances(cluster))

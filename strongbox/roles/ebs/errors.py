@@ -1,4 +1,4 @@
-"""Errors of AWS, each as one line with what to do."""
+"""Classifies AWS errors and formats each as one line that names the fix."""
 
 from __future__ import annotations
 
@@ -22,7 +22,7 @@ _THROTTLED = {
     "SnapshotCreationPerVolumeRateExceeded",
 }
 _NO_ANSWER = (ConnectionError, HTTPClientError)
-# Of what was just made, by a part of AWS that does not know it yet.
+# Errors about a new resource from a part of AWS that does not know it yet.
 _NOT_YET = ("IncorrectState", "NotFoundException", ".NotFound")
 _REMEDIES = {
     "AlreadyExistsException": "the alias is already in use: run again to see which key has it",
@@ -45,18 +45,22 @@ _REMEDIES = {
 
 
 class AwsError(OperatorError):
-    """A request that did not succeed, in one line."""
+    """An AWS request failed. The message is one line."""
 
 
 class DryRunError(AwsError):
-    """A change was asked for in a dry run: a mistake of this program's."""
+    """A dry run tried to send an AWS request that changes something, which is a bug in
+    strongbox.
+    """
 
 
 def explain(operation: str, error: Exception) -> str:
-    """One line for what botocore raised; never the request, whose headers are signed."""
+    """Return a one-line message for a botocore error. It omits the request, whose headers are
+    signed.
+    """
     if isinstance(error, ClientError):
         code = str(error.response.get("Error", {}).get("Code", "?"))
-        said = str(error.response.get("Error", {}).get("Message", "")).split("\n")[0][:200]
+        message = str(error.response.get("Error", {}).get("Message", "")).split("\n")[0][:200]
         if code in DENIED:
             return (
                 f"AWS: {operation} was denied: allow this action for your IAM principal (aws sts "
@@ -74,7 +78,7 @@ def explain(operation: str, error: Exception) -> str:
         remedy = _REMEDIES.get(
             code, "look up this error code in the AWS API reference, then run again"
         )
-        return f"AWS: {operation}: {code}: {said.rstrip('.')}: {remedy}"
+        return f"AWS: {operation}: {code}: {message.rstrip('.')}: {remedy}"
     if isinstance(error, NoCredentialsError):
         return (
             f"AWS: {operation}: no credentials were found: set AWS_PROFILE, or run on an instance "
@@ -89,12 +93,13 @@ def error_of(operation: str, cause: Exception) -> AwsError:
 
 
 def code_of(error: AwsError) -> str:
+    """Return the AWS error code behind an `AwsError`, or "" if AWS did not respond with one."""
     cause = error.__cause__
     return str(cause.response["Error"]["Code"]) if isinstance(cause, ClientError) else ""
 
 
 def may_pass(error: AwsError) -> bool:
-    """Whether asking again may help: AWS is busy, away, or has yet to hear of a change."""
+    """Return whether a retry may help: AWS is throttling, unavailable or not yet consistent."""
     cause, code = error.__cause__, code_of(error)
     if not isinstance(cause, ClientError):
         return isinstance(cause, _NO_ANSWER)

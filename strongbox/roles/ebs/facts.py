@@ -1,4 +1,4 @@
-"""What a host has of EBS volumes: NVMe disks by serial, mounts, and what was verified before."""
+"""Reads the state of EBS volumes on a host: NVMe disks, mounts and previously verified volumes."""
 
 from __future__ import annotations
 
@@ -17,16 +17,17 @@ _SCRIPTS = Path(__file__).parent / "scripts"
 
 
 def script(name: str, *arguments: str) -> StringCommand:
-    """One of the role's scripts, for root, with its arguments; its text is an argument of sh."""
+    """Return a command, to be run as root, that passes one of this role's scripts to ``sh -c``."""
     text = (_SCRIPTS / name).read_text()
     return StringCommand("sh -c", QuoteString(text), QuoteString(name), *shell_words(arguments))
 
 
 @dataclass(frozen=True)
 class Seen:
-    """
-    :param mounted: device by mount point, of those asked for.
-    :param verified: ARN of the key by volume id, as /etc/strongbox/ebs-verified has it.
+    """A host's NVMe disks, mounts and verified EBS volumes, and whether its service is running.
+
+    :param mounted: mount point -> device, for the requested mount points.
+    :param verified: volume ID -> KMS key ARN, from /etc/strongbox/ebs-verified.
     """
 
     disks: tuple[NvmeDisk, ...]
@@ -46,7 +47,7 @@ def parse(lines: Sequence[str]) -> Seen:
 
 
 class HostDisks(Fact[Seen]):
-    """NVMe disks, mounts, the unit's state and the verified volumes."""
+    """Fact: the host's NVMe disks, mounts, verified EBS volumes and the state of its service."""
 
     read = staticmethod(parse)
 
@@ -56,8 +57,7 @@ class HostDisks(Fact[Seen]):
 
 
 class Succeeds(Fact[bool]):
-    """
-    Whether a shell command succeeds.
+    """Fact: whether a shell command succeeds.
 
     + what: the command; it must not hang
     """

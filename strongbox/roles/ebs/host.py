@@ -1,4 +1,4 @@
-"""What the role is told of one host."""
+"""The EBS role's input for one host, and the file that lists the host's verified volumes."""
 
 from __future__ import annotations
 
@@ -14,7 +14,7 @@ VERIFIED = "/etc/strongbox/ebs-verified"
 
 @dataclass(frozen=True)
 class Mount:
-    """Where volumes_layout has a volume of that name; ``luks`` when it holds a LUKS volume."""
+    """A volume's device and mount point from volumes_layout; ``luks`` if it holds a LUKS volume."""
 
     device: str
     target: str
@@ -24,9 +24,11 @@ class Mount:
 
 @dataclass(frozen=True)
 class EbsHost:
-    """
-    :param hostname: in the volumes' tags; it stays when the inventory calls the host otherwise.
-    :param unit: systemd unit that uses the volumes.
+    """One host's EBS settings, mounts and service.
+
+    :param hostname: the name in the volumes' tags. It stays the same if the inventory renames the
+        host.
+    :param unit: the systemd unit that uses the volumes.
     """
 
     cluster: str
@@ -40,9 +42,9 @@ class EbsHost:
 
 
 def verified_paths(verified: Mapping[str, str]) -> list[ManagedDirectory | ManagedFile]:
-    """What the start guard reads of volumes that were just seen encrypted.
+    """Return the file, and its directory, that tells the start guard which volumes are encrypted.
 
-    :param verified: the ARN of each one's key.
+    :param verified: volume ID -> ARN of the KMS key under which AWS just reported it.
     """
     lines = "".join(f"{volume} {key}\n" for volume, key in sorted(verified.items()))
     return [

@@ -1,4 +1,6 @@
-"""What AWS has: a key, volumes, snapshots and instances, as the plans see them."""
+"""Data types for the AWS resources that plans work on: KMS keys, volumes, snapshots and
+instances.
+"""
 
 from __future__ import annotations
 
@@ -14,16 +16,16 @@ CLUSTER = f"{TAG_PREFIX}cluster"
 HOST = f"{TAG_PREFIX}host"
 VOLUME = f"{TAG_PREFIX}volume"
 STATE = f"{TAG_PREFIX}state"
-#: On a snapshot or volume: id of the volume whose content it has.
+#: Tag of a snapshot or volume: the ID of the volume that it was copied from.
 COPY_OF = f"{TAG_PREFIX}copy-of"
 DEVICE_LINK = "/dev/disk/by-id/nvme-Amazon_Elastic_Block_Store_"
 
 
 class Stage(Enum):
-    """Value of the tag ``strongbox:state`` of a volume; a volume without it is `CURRENT`.
+    """The value of a volume's ``strongbox:state`` tag; a volume without the tag is `CURRENT`.
 
-    A re-encryption takes the old volume from CURRENT to REPLACED, and the new one from COPY (made
-    and not yet in use) through SWAPPED (it has taken the old one's place) to CURRENT.
+    Re-encryption takes the old volume from CURRENT to REPLACED, and the new one from COPY (created
+    but not yet in use) through SWAPPED (it has taken the old one's place) to CURRENT.
     """
 
     CURRENT = "current"
@@ -34,7 +36,7 @@ class Stage(Enum):
 
 @dataclass(frozen=True, order=True)
 class Place:
-    """Which volume of which host: what the tags of a volume of ours say."""
+    """Identifies a declared volume by cluster, host and volume name, as its EBS tags do."""
 
     cluster: str
     host: str
@@ -49,9 +51,10 @@ class Place:
 
 @dataclass(frozen=True)
 class Key:
-    """
-    :param ours: it has this cluster's tag, so its policy and rotation are this project's to set.
-    :param rotation_days: None when rotation is off.
+    """The observed state of a KMS key.
+
+    :param ours: the key has this cluster's tag, so strongbox manages its policy and rotation.
+    :param rotation_days: None if rotation is off.
     """
 
     arn: str
@@ -66,10 +69,10 @@ class Key:
 
 @dataclass(frozen=True)
 class EbsDisk:
-    """A volume as ``describe_volumes`` has it.
+    """An EBS volume as ``describe_volumes`` reports it.
 
-    :param attached_to: instance ids; more than one only with Multi-Attach.
-    :param stage: None for a tag ``strongbox:state`` that is none of ours.
+    :param attached_to: instance IDs; more than one only with Multi-Attach.
+    :param stage: None if the ``strongbox:state`` tag has an unknown value.
     """
 
     id: str
@@ -88,7 +91,7 @@ class EbsDisk:
     copy_of: str = ""
 
     def is_under(self, key: str) -> bool:
-        """Whether its content is encrypted under exactly that key (an ARN)."""
+        """Return whether the volume is encrypted under exactly this KMS key (an ARN)."""
         return self.encrypted and self.key != "" and self.key == key
 
     @property
@@ -111,7 +114,7 @@ class Snapshot:
 
 @dataclass(frozen=True)
 class Instance:
-    """:param address, dns: private ones."""
+    """An EC2 instance. ``address`` and ``dns`` are its private IP address and DNS name."""
 
     id: str
     state: str
@@ -123,21 +126,21 @@ class Instance:
 
 
 def serial(volume: str) -> str:
-    """What the NVMe controller of an attached volume has as its serial number."""
+    """Return the NVMe serial number that an EBS volume has on the host."""
     return volume.replace("-", "", 1)
 
 
 def device_link(volume: str) -> str:
-    """The name by which udev links the volume; it stays the same whatever the order of disks."""
+    """Return an EBS volume's udev link in /dev/disk/by-id, which does not depend on disk order."""
     return f"{DEVICE_LINK}{serial(volume)}"
 
 
 def client_token(place: Place, made_from: str, wanted: object, now: datetime.datetime) -> str:
-    """Makes a repeated request for the same volume answer with the one that is there.
+    """Return the ClientToken with which a repeated CreateVolume request returns the same volume.
 
-    AWS remembers tokens of volumes that are gone, even of those that it gave up because of their
-    key. With the time in it, to ten minutes, a run after the cause was mended is soon not answered
-    with the lost one.
+    AWS also remembers the tokens of volumes that are gone, even those that failed because of their
+    key. The token changes every ten minutes, so that a run after the fix soon gets a new volume
+    instead of the failed one.
     """
     time = f"{now:%Y%m%d%H%M}"[:-1]
     text = f"{place.cluster}/{place.host}/{place.volume}/{made_from}/{wanted!r}/{time}"

@@ -1,4 +1,4 @@
-"""Steps of EBS volumes as pyinfra operations; the requests themselves are in `work`."""
+"""The pyinfra operations for EBS volumes. The AWS requests that they make are in `work`."""
 
 from __future__ import annotations
 
@@ -41,13 +41,13 @@ from strongbox.roles.ebs.swap import (
 
 T = TypeVar("T")
 Hosts = Mapping[str, EbsHost]
-# Until a disk that AWS calls attached is seen by the host's kernel.
+# Timeout for the host's kernel to see a disk that AWS reports as attached.
 _APPEAR_S = 60
 
 
 @formerly("question", "more")
 def asked(question: Callable[[], T]) -> T:
-    """The answer, or an error that stops the run before anything is changed."""
+    """Return the result of a read-only query; if it fails, stop the run before any change."""
     try:
         return question()
     except OperatorError as error:
@@ -55,7 +55,7 @@ def asked(question: Callable[[], T]) -> T:
 
 
 def client(hosts: Hosts) -> Aws:
-    """One client for the whole run; in a dry run it lets no change through."""
+    """Return the run's one AWS client. In a dry run it blocks all changes."""
     region = next(iter(hosts.values())).settings.region
     wait_s = max(node.settings.wait_s for node in hosts.values())
     return once("AWS client", lambda: Aws(region, dry=options().dry, wait_s=wait_s))
@@ -66,14 +66,14 @@ def instances_of(aws: Aws, hosts: Hosts) -> dict[str, Instance]:
 
 
 def observe(name: str, node: EbsHost) -> Seen:
-    """What the host of that name has, whichever host this runs for."""
+    """Return the disks and mounts of the named host, which need not be the current host."""
     targets = [mount.target for mount in node.mounts.values()]
-    found = inventory.get_host(name).get_fact(HostDisks, unit=node.unit, targets=targets)
-    return known(found, f"EBS volumes on {name}")
+    fact = inventory.get_host(name).get_fact(HostDisks, unit=node.unit, targets=targets)
+    return known(fact, f"EBS volumes on {name}")
 
 
 def _work(state: Any, host: Any, act: Callable[[], object]) -> bool:
-    """For FunctionCommand: a request's error is one line, and fails the operation here."""
+    """Run an action for a FunctionCommand; on an `OperatorError`, log it and fail the operation."""
     try:
         act()
     except OperatorError as error:
@@ -88,7 +88,7 @@ def _command(act: Callable[[], object]) -> FunctionCommand:
 
 @operation()
 def settled_key(hosts: Hosts) -> Commands:
-    """Makes the KMS key with its alias, policy and rotation, or brings them to what is declared."""
+    """Create the KMS key, or update its alias, policy and rotation to match the declaration."""
     node, aws = next(iter(hosts.values())), client(hosts)
     plan = work.look_at_key(aws, node)
     if not plan.steps:
@@ -97,19 +97,18 @@ def settled_key(hosts: Hosts) -> Commands:
     if showing_changes():
         for step in plan.steps:
             host.log(f"{plan.alias}: {step.value}")
-    say = host.log
-    yield _command(lambda: work.settle_key(aws, node, say))
+    log = host.log
+    yield _command(lambda: work.settle_key(aws, node, log))
 
 
 def key_of(aws: Aws, node: EbsHost) -> str:
-    """Its ARN; empty while it is yet to be made, so that nothing is under it."""
+    """Return the ARN of the KMS key, or "", which matches no volume, if it does not exist yet."""
     return work.look_at_key(aws, node).arn or ""
 
 
 @operation()
 def settled_volumes(hosts: Hosts) -> Commands:
-    """Makes and attaches this host's volumes that are missing, and waits until the host has
-    them."""
+    """Create and attach this host's missing EBS volumes, and wait until the host sees them."""
     node, aws = hosts[host.name], client(hosts)
     key, disks = work.plan_host(aws, node)
     missing = {name: disk for name, disk in disks.items() if not (disk and disk.is_attached)}
@@ -121,18 +120,21 @@ def settled_volumes(hosts: Hosts) -> Commands:
             if disk is None:
                 host.log(f"volume {name!r} (new): create the volume")
             host.log(f"volume {name!r} ({disk.id if disk else 'new'}): attach the volume")
-    # While the run is only planned the key may be yet to come; no command is run then.
+    # During planning the key may not exist yet, but no command runs then.
     for name in missing:
         yield _command(partial(work.settle_volume, aws, node, name, str(key), host.log))
-        made, _ = work.look_at_volume(aws, node, name, str(key))
-        assert made
-        yield script("wait.sh", ROOT, serial(made.id), str(_APPEAR_S))
+        attached, _ = work.look_at_volume(aws, node, name, str(key))
+        assert attached
+        yield script("wait.sh", ROOT, serial(attached.id), str(_APPEAR_S))
 
 
 @operation()
 def recorded(hosts: Hosts) -> Commands:
-    """Writes /etc/strongbox/ebs-verified: the volumes that are, now, attached to this host, found
-    on it by their serial, and encrypted under the key. The start guard of the services reads it."""
+    """Write /etc/strongbox/ebs-verified, which the services' start guard reads.
+
+    It lists the volumes that are now attached to this host, found on it by their serial number, and
+    encrypted under the KMS key.
+    """
     node, aws = hosts[host.name], client(hosts)
     key, disks = work.plan_host(aws, node)
     volumes = {name: disk.id for name, disk in disks.items() if disk and disk.is_attached}
@@ -149,9 +151,9 @@ def recorded(hosts: Hosts) -> Commands:
         yield StringCommand("true")
         return
     assert key
-    seen = observe(host.name, node)
+    observed = observe(host.name, node)
     for name, volume in volumes.items():
-        resolve(node.place(name), volume, seen.disks)
+        resolve(node.place(name), volume, observed.disks)
     verified = dict.fromkeys(volumes.values(), key)
     yield from managed_paths._inner(wanted=verified_paths(verified))
 
@@ -161,11 +163,12 @@ def recorded(hosts: Hosts) -> Commands:
 
 @dataclass(frozen=True)
 class Service:
-    """The service that must be stopped while its volume is exchanged, as its own role has it.
+    """The broker service that must be stopped while its volume is replaced, and how to restart it.
 
-    :param gate: raises when the cluster cannot spare this host now.
-    :param come_up: commands that start it and wait until it is in sync.
-    :param in_sync: shell command, for root, that succeeds once it is; it must not hang.
+    :param gate: the health check, which raises if the broker cannot be stopped safely now.
+    :param come_up: returns commands that start the broker and wait until it is in sync.
+    :param in_sync: a shell command, run as root, that succeeds once the broker is in sync. It must
+        not hang.
     """
 
     unit: str
@@ -177,80 +180,79 @@ class Service:
 def swap_of(
     aws: Aws, name: str, node: EbsHost, volume: str, key: str, in_sync: Callable[[], bool]
 ) -> Swap | None:
-    """What there is to a re-encryption of that volume, as AWS and the host have it now.
+    """Query AWS and the host for the state of a volume's re-encryption; None if it needs none.
 
-    :param in_sync: asked only when all else is done, as asking is slow.
+    :param in_sync: slow, so it is called only when all other steps are done.
     """
     place = node.place(volume)
     if volume not in node.mounts:
         raise EbsRefusal(
             f"{place}: is in ebs_volumes but not in volumes_layout: declare it in both"
         )
-    seen = observe(name, node)
+    observed = observe(name, node)
     instance = aws.instances([node.settings.instance]).get(node.settings.instance)
     if instance is None or instance.state != "running":
-        what = instance.state if instance else f"not found in {aws.region}"
+        status = instance.state if instance else f"not found in {aws.region}"
         remedy = "start it" if instance else "check ebs_region and your AWS account"
         raise EbsRefusal(
-            f"{place}: EC2 instance {node.settings.instance} is {what}: {remedy}, or correct "
+            f"{place}: EC2 instance {node.settings.instance} is {status}: {remedy}, or correct "
             "ebs_instance"
         )
     tagged = aws.volumes(node.cluster).get(place, [])
     mount = node.mounts[volume]
-    device = seen.mounted.get(mount.target)
-    serials = {disk.serial for disk in seen.disks if f"/dev/{disk.name}" == device}
+    device = observed.mounted.get(mount.target)
+    serials = {disk.serial for disk in observed.disks if f"/dev/{disk.name}" == device}
     at_mount = next((disk.id for disk in tagged if serial(disk.id) in serials), OTHER)
-    recorded = frozenset(name for name, under in seen.verified.items() if under == key)
-    host_now = HostState(seen.running, at_mount if device else "", recorded, in_sync)
+    recorded = frozenset(name for name, under in observed.verified.items() if under == key)
+    host_state = HostState(observed.running, at_mount if device else "", recorded, in_sync)
     snapshots = aws.snapshots(node.cluster).get(place, [])
     size = node.settings.volumes[volume].size_gib
-    found = swap(place, key, instance, host_now, tagged, snapshots, size)
-    if found is not None and mount.luks:
+    reencryption = swap(place, key, instance, host_state, tagged, snapshots, size)
+    if reencryption is not None and mount.luks:
         raise EbsRefusal(
             f"{place}: holds a LUKS volume, which is already encrypted, so "
             "deploys/ebs_reencrypt.py does not copy it: remove it from ebs_volumes to keep it as "
             "it is, or replace it with an empty volume under the KMS key (strongbox help aws)"
         )
-    return found
+    return reencryption
 
 
 @formerly("hosts", "volume", "key", "service")
 @operation()
 def reencrypted(hosts: Hosts, volume: str, service: Service) -> Commands:
-    """Moves one volume of this broker onto an encrypted one, from wherever an earlier run left
-    it."""
+    """Replace one of this broker's volumes with an encrypted copy, resuming an interrupted run."""
     node, aws = hosts[host.name], client(hosts)
     key = key_of(aws, node)
 
     def in_sync() -> bool:
         return known(host.get_fact(Succeeds, what=service.in_sync), "whether the broker is in sync")
 
-    def look() -> tuple[Swap | None, list[Step]]:
+    def replan() -> tuple[Swap | None, list[Step]]:
         now = swap_of(aws, host.name, node, volume, key, in_sync)
         return now, list(remaining(now)) if now else []
 
-    now, steps = look()
+    now, steps = replan()
     if not steps:
         host.noop(f"volume {volume!r} is encrypted under the key")
         return
     if showing_changes():
         for planned in steps:
             host.log(f"volume {volume!r}: {planned.value}")
-    before: Step | None = None
+    previous_step: Step | None = None
     while now and steps:
         step = steps[0]
-        if step is before:
+        if step is previous_step:
             ids = " and ".join(disk.id for disk in (now.old, now.new) if disk)
             raise refuse(
                 f"volume {volume!r}: the step '{step.value}' had no effect: check the state of "
                 f"{ids} in EC2, and `lsblk -o NAME,SERIAL,MOUNTPOINT` and `systemctl status "
                 f"{service.unit}` on the host, then run again"
             )
-        before = step
+        previous_step = step
         if state.is_executing:
             host.log(step.value)
         yield from _commands(aws, node, now, step, service)
-        now, steps = look()
+        now, steps = replan()
 
 
 def _commands(aws: Aws, node: EbsHost, now: Swap, step: Step, service: Service) -> Commands:
@@ -265,24 +267,26 @@ def _commands(aws: Aws, node: EbsHost, now: Swap, step: Step, service: Service) 
             yield script("unmount.sh", ROOT, mount.target, old, service.unit)
         case Step.RECORD if now.new:
             yield script("wait.sh", ROOT, serial(now.new.id), str(_APPEAR_S))
-            seen = observe(host.name, node)
-            resolve(now.place, now.new.id, seen.disks)
-            others = _still_right(aws, now, seen.verified)
+            observed = observe(host.name, node)
+            resolve(now.place, now.new.id, observed.disks)
+            others = _still_right(aws, now, observed.verified)
             yield from managed_paths._inner(wanted=verified_paths({**others, now.new.id: now.key}))
         case Step.MOUNT if now.new:
             new = serial(now.new.id)
             yield script("mount.sh", ROOT, mount.target, new, mount.filesystem, service.unit)
         case Step.START if now.new:
-            new, before = serial(now.new.id), serial(now.new.copy_of)
-            yield script("rename.sh", ROOT, mount.target, new, before)
+            new, old_serial = serial(now.new.id), serial(now.new.copy_of)
+            yield script("rename.sh", ROOT, mount.target, new, old_serial)
             yield from service.come_up()
         case _:
             yield _command(lambda: work.take_swap_step(aws, node, now, step))
 
 
 def _still_right(aws: Aws, now: Swap, recorded: Mapping[str, str]) -> dict[str, str]:
-    """Of the host's other volumes those that are still under the key that was recorded, though that
-    may be a former one: without all of them the service does not start."""
+    """Return the host's recorded volumes that are still attached and under their recorded KMS key.
+
+    That may be a previous key. The service starts only if all its volumes are recorded.
+    """
     return {
         disk.id: disk.key
         for disks in aws.volumes(now.place.cluster).values()
@@ -294,15 +298,14 @@ def _still_right(aws: Aws, now: Swap, recorded: Mapping[str, str]) -> dict[str, 
 @formerly("hosts", "volume", "key")
 @operation()
 def old_deleted(hosts: Hosts, volume: str) -> Commands:
-    """
-    Deletes a volume that a re-encryption has replaced, and the snapshots it was copied through.
+    """Delete a volume that re-encryption has replaced, and the snapshots used to copy it.
 
-    + volume: id of the old volume, which is named by the operator
+    + volume: the ID of the old volume, which the operator supplies
     """
     aws, node = client(hosts), next(iter(hosts.values()))
     instances = [node.settings.instance for node in hosts.values()]
-    there = aws.volumes(node.cluster), aws.snapshots(node.cluster)
-    snapshots = plan_delete(volume, key_of(aws, node), instances, *there)
+    existing = aws.volumes(node.cluster), aws.snapshots(node.cluster)
+    snapshots = plan_delete(volume, key_of(aws, node), instances, *existing)
     if showing_changes():
         host.log(f"delete {volume} and {', '.join(snapshots) or 'no snapshot'}")
     yield _command(lambda: work.delete_old(aws, volume, snapshots))

@@ -1,6 +1,6 @@
-"""From what AWS has to what is declared: steps, or a refusal with the way out, which is raised.
+"""Compares the KMS key and EBS volumes in AWS with the declaration; returns steps or refuses.
 
-Pure: no AWS client, no pyinfra. Nothing here ever takes a volume away or writes over one.
+Pure: no AWS client, no pyinfra. No plan here removes or overwrites a volume.
 """
 
 from __future__ import annotations
@@ -19,28 +19,28 @@ from strongbox.roles.ebs.settings import EbsSettings, EbsVolume
 K = TypeVar("K")
 V = TypeVar("V")
 EBS_MODEL = "Amazon Elastic Block Store"
-# What automatic rotation has when AWS does not say, as for a key that was set up without a period.
+# The rotation period if AWS reports none, as for a key that was set up without one.
 DEFAULT_ROTATION_DAYS = 365
 
 
 class EbsRefusal(OperatorError):
-    """What there is must not be used or changed; one line for each reason, with the way out."""
+    """An existing key or volume must not be used or changed. One line per reason, with the fix."""
 
 
 def each(items: Iterable[K], plan: Callable[[K], V]) -> dict[K, V]:
-    """What is planned for each of them.
+    """Call *plan* for every item, and return the results by item.
 
-    :raises EbsRefusal: when any is refused, with the reasons of all that are.
+    :raises EbsRefusal: if any item is refused, with the reasons for all refused items.
     """
-    found, refused = {}, []
+    plans, refused = {}, []
     for item in items:
         try:
-            found[item] = plan(item)
+            plans[item] = plan(item)
         except EbsRefusal as refusal:
             refused.append(str(refusal))
     if refused:
         raise EbsRefusal("\n".join(refused))
-    return found
+    return plans
 
 
 class KeyStep(Enum):
@@ -54,12 +54,14 @@ class KeyStep(Enum):
 
 @dataclass(frozen=True)
 class KeysSeen:
-    """
-    :param by_alias: None when there is no such alias.
-    :param orphans: keys with this cluster's tag and no alias, as a run leaves that was killed
-        between the two; only looked for when there is no alias.
-    :param by_pin: the key with the declared ARN, None when none is declared.
-    :param default_on, default_key: the account's; only looked for when that is declared.
+    """The KMS keys in AWS that could be the cluster's EBS key, and the account's EBS defaults.
+
+    :param by_alias: the key that the alias points to; None if the alias does not exist.
+    :param orphans: keys with this cluster's tag but no alias, left by a run that was killed between
+        creating the two. Only looked up if there is no alias.
+    :param by_pin: the key with the declared ARN; None if none is declared.
+    :param default_on, default_key: the account's EBS encryption by default. Only looked up if that
+        is declared.
     """
 
     by_alias: Key | None
@@ -70,21 +72,22 @@ class KeysSeen:
 
     @property
     def found(self) -> Key | None:
-        """The key that is meant, None when it is yet to be made."""
+        """The key to use, or None if it has yet to be created."""
         return self.by_pin or self.by_alias or next(iter(self.orphans), None)
 
 
 def plan_key(
     settings: EbsSettings, alias: str, policy: Mapping[str, object], seen: KeysSeen
 ) -> list[KeyStep]:
-    """Steps, in order, to a key that is enabled, has the alias, and rotates.
+    """Return the ordered steps that give the cluster an enabled KMS key with its alias and
+    rotation.
 
-    :raises EbsRefusal: when the key is not to be used, or it is not plain which one is meant.
+    :raises EbsRefusal: if the key must not be used, or it is unclear which key is meant.
     """
-    found, named = seen.found, seen.by_alias
-    if settings.kms_key and named is not None and named.arn != settings.kms_key:
+    chosen, aliased = seen.found, seen.by_alias
+    if settings.kms_key and aliased is not None and aliased.arn != settings.kms_key:
         raise EbsRefusal(
-            f"ebs_kms_key: {alias} refers to {named.arn}, but {settings.kms_key} is declared: "
+            f"ebs_kms_key: {alias} refers to {aliased.arn}, but {settings.kms_key} is declared: "
             "set ebs_kms_key to the alias's key, or point the alias at the declared key"
         )
     if len(seen.orphans) > 1:
@@ -94,25 +97,25 @@ def plan_key(
             "one's ARN as ebs_kms_key"
         )
     steps: list[KeyStep] = []
-    if found is None:
+    if chosen is None:
         steps = [KeyStep.CREATE, KeyStep.ALIAS]
         if settings.rotation_days:
             steps.append(KeyStep.ROTATION)
-    elif reason := unusable(found):
+    elif reason := unusable(chosen):
         raise EbsRefusal(reason)
-    elif found.ours:
-        if named is None:
+    elif chosen.ours:
+        if aliased is None:
             steps.append(KeyStep.ALIAS)
-        if not same(policy, found.policy):
+        if not same(policy, chosen.policy):
             steps.append(KeyStep.POLICY)
-        if settings.rotation_days and found.rotation_days != settings.rotation_days:
+        if settings.rotation_days and chosen.rotation_days != settings.rotation_days:
             steps.append(KeyStep.ROTATION)
-    elif settings.rotation_days and found.rotation_days is None:
-        # Its policy and rotation are whoever made it responsible for; rotation only has to be on.
+    elif settings.rotation_days and chosen.rotation_days is None:
+        # Its creator is responsible for its policy and rotation period; rotation only has to be on.
         raise EbsRefusal(
-            f"{found.arn} does not rotate, or its rotation status is not readable. It lacks this "
+            f"{chosen.arn} does not rotate, or its rotation status is not readable. It lacks this "
             "cluster's tag, so strongbox does not change it: run aws kms enable-key-rotation "
-            f"{as_option(found.arn)}, or set ebs_rotation_days = 0"
+            f"{as_option(chosen.arn)}, or set ebs_rotation_days = 0"
         )
     if not settings.key_users and {KeyStep.CREATE, KeyStep.POLICY} & set(steps):
         raise EbsRefusal(
@@ -120,7 +123,7 @@ def plan_key(
             "list the IAM roles that need to"
         )
     if settings.encryption_by_default:
-        if found is None or seen.default_key != found.arn:
+        if chosen is None or seen.default_key != chosen.arn:
             steps.append(KeyStep.DEFAULT_KEY)
         if not seen.default_on:
             steps.append(KeyStep.DEFAULT_ON)
@@ -128,7 +131,7 @@ def plan_key(
 
 
 def unusable(key: Key) -> str:
-    """Why volumes cannot be encrypted under this key; empty when they can."""
+    """Return why volumes cannot be encrypted under a KMS key, or "" if they can."""
     if key.manager != "CUSTOMER":
         return (
             f"{key.arn} is an AWS managed key, whose policy cannot be set: use a customer managed "
@@ -165,11 +168,12 @@ def plan_volume(
     instances: Mapping[str, Instance],
     volumes: Mapping[Place, Sequence[EbsDisk]],
 ) -> EbsDisk | None:
-    """The volume that is there, attached or not; None when it is to be made.
+    """Return the existing EBS volume for a declared one, attached or not; None if it must be
+    created.
 
-    :param key: ARN of the key; None when it is yet to be made, so nothing can be under it.
-    :param volumes: every volume with a place's tags, in whatever state.
-    :raises EbsRefusal: when there is one that must not be used, or no host for it.
+    :param key: the ARN of the KMS key, or None if that does not exist yet.
+    :param volumes: all tagged volumes in any state, grouped by host and volume name.
+    :raises EbsRefusal: if the existing volume must not be used, or the host's instance is gone.
     """
     instance, tagged = instances.get(settings.instance), volumes.get(place, [])
     if instance is None:
@@ -203,18 +207,18 @@ def plan_volume(
 
 
 def only(place: Place, tagged: Sequence[EbsDisk], *stages: Stage) -> EbsDisk | None:
-    """The volume in one of these stages.
+    """Return the one volume that is in any of the given stages, or None.
 
-    :raises EbsRefusal: when there are several.
+    :raises EbsRefusal: if there are several.
     """
-    found = [disk for disk in tagged if disk.stage in stages]
-    if len(found) > 1:
+    matches = [disk for disk in tagged if disk.stage in stages]
+    if len(matches) > 1:
         raise EbsRefusal(
-            f"{place}: {_ids(found)} all have this volume's tags: remove the tags from the wrong "
+            f"{place}: {_ids(matches)} all have this volume's tags: remove the tags from the wrong "
             "ones (every tag that starts with strongbox:), and keep them on the volume with the "
             "current data"
         )
-    return found[0] if found else None
+    return matches[0] if matches else None
 
 
 def _ids(disks: Sequence[EbsDisk]) -> str:
@@ -224,8 +228,8 @@ def _ids(disks: Sequence[EbsDisk]) -> str:
 def disk_problem(
     place: Place, wanted: EbsVolume, key: str | None, instance: Instance, disk: EbsDisk
 ) -> str:
-    """Why that volume is not used as it is; empty when it is right."""
-    way_out = (
+    """Return why an existing EBS volume cannot be used as declared, or "" if it can."""
+    remedy = (
         "it is not used; deploys/ebs_reencrypt.py moves a broker's data to a volume under the key "
         "(strongbox help aws)"
     )
@@ -238,11 +242,11 @@ def disk_problem(
     if disk.state not in ("creating", "available", "in-use"):
         return f"{place}: {disk.id} is {disk.state}: run again once it is gone"
     if not disk.encrypted:
-        return f"{place}: {disk.id} is not encrypted: {way_out}"
+        return f"{place}: {disk.id} is not encrypted: {remedy}"
     if key is None or not disk.is_under(key):
-        under = disk.key or "an unknown key"
-        than = key or "the KMS key, which does not exist yet"
-        return f"{place}: {disk.id} is encrypted under {under}, not under {than}: {way_out}"
+        actual = disk.key or "an unknown key"
+        expected = key or "the KMS key, which does not exist yet"
+        return f"{place}: {disk.id} is encrypted under {actual}, not under {expected}: {remedy}"
     if disk.is_elsewhere(instance):
         return (
             f"{place}: {disk.id} is attached to {', '.join(disk.attached_to)}, not to "
@@ -269,8 +273,10 @@ def disk_problem(
 
 
 def free_device(taken: Sequence[str]) -> str | None:
-    """A name for an attachment. It is a label only: a Nitro host has the volume as an NVMe disk,
-    whose name says nothing."""
+    """Return an unused device name for attaching a volume, or None if all are taken.
+
+    The name is only a label: a Nitro host sees the volume as an NVMe disk with an unrelated name.
+    """
     names = (f"/dev/sd{letter}" for letter in "fghijklmnop")
     used = {name.replace("/dev/xvd", "/dev/sd") for name in taken}
     return next((name for name in names if name not in used), None)
@@ -278,7 +284,7 @@ def free_device(taken: Sequence[str]) -> str | None:
 
 @dataclass(frozen=True)
 class NvmeDisk:
-    """A namespace of the host's NVMe controllers, as /sys has it."""
+    """An NVMe disk (namespace) on the host, as /sys reports it."""
 
     name: str
     serial: str
@@ -286,32 +292,34 @@ class NvmeDisk:
 
 
 def resolve(place: Place, volume: str, disks: Sequence[NvmeDisk]) -> str:
-    """Device name on the host, such as ``nvme1n1``, found by the volume's serial alone."""
-    found = [disk for disk in disks if disk.serial == serial(volume)]
-    if not found:
+    """Return an EBS volume's device name on the host, such as ``nvme1n1``, by its serial number."""
+    matches = [disk for disk in disks if disk.serial == serial(volume)]
+    if not matches:
         raise EbsRefusal(
             f"{place}: {volume} is attached, and the host has no NVMe disk with the serial "
             f"{serial(volume)}: check that ebs_instance is this host's instance and of a Nitro "
             "type"
         )
-    if len(found) > 1:
-        names = ", ".join(disk.name for disk in found)
+    if len(matches) > 1:
+        names = ", ".join(disk.name for disk in matches)
         raise EbsRefusal(
             f"{place}: {names} all have the serial of {volume}, so strongbox cannot tell which "
             "disk is the EBS volume: find the duplicate with `lsblk -o "
             "NAME,SERIAL,MODEL,MOUNTPOINT` on the host, and run again once only one disk has that "
             "serial"
         )
-    if found[0].model != EBS_MODEL:
+    if matches[0].model != EBS_MODEL:
         raise EbsRefusal(
-            f"{place}: {found[0].name} has the serial of {volume} and is a {found[0].model!r}: "
+            f"{place}: {matches[0].name} has the serial of {volume} and is a {matches[0].model!r}: "
             "not an EBS volume: check that ebs_instance is this host's instance"
         )
-    return found[0].name
+    return matches[0].name
 
 
 def declared_device_problem(place: Place, volume: str, declared: str) -> str:
-    """Whether volumes_layout means another disk than the one that was verified."""
+    """Return an error message if volumes_layout names a device other than the tagged volume, else
+    "".
+    """
     if declared.startswith(DEVICE_LINK) and declared != f"{DEVICE_LINK}{serial(volume)}":
         return (
             f"{place}: volumes_layout has the device {declared}, but the tagged volume is "

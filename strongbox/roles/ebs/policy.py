@@ -1,4 +1,4 @@
-"""The policy of the KMS key: who may change it, and who may use it through EC2 alone."""
+"""Builds the policy of the EBS KMS key: who may manage it, and who may use it, only through EC2."""
 
 from __future__ import annotations
 
@@ -9,8 +9,8 @@ from typing import Any
 from strongbox.roles.custody.kms_policy import ADMINISTRATION, Policy, key_statement
 from strongbox.roles.custody.regions import kms_endpoint
 
-# Enumerated, as kms:Create* would hold kms:CreateGrant, by which an administrator could let anyone
-# decrypt.
+# Listed explicitly: kms:Create* would include kms:CreateGrant, with which an administrator could
+# let anyone decrypt.
 MANAGE = sorted(
     {
         *ADMINISTRATION,
@@ -44,10 +44,13 @@ def key_policy(
     users: Sequence[str],
     partition: str = "aws",
 ) -> Policy:
-    """The account's IAM may manage the key, so it cannot be locked out, and cannot use it. Users
-    may use it only in requests that EC2 makes for them in this account and region, and make grants
-    only for AWS's own resources: EBS needs one for as long as a volume is attached."""
-    # KMS's documentation has the first in every partition; in some, endpoints end differently.
+    """Return the policy of the KMS key that encrypts the EBS volumes.
+
+    The account's IAM may manage the key, so that it cannot be locked out, but may not use it. Users
+    may use it only in requests that EC2 makes for them in this account and region. They may create
+    grants only for AWS resources: EBS needs one for as long as a volume is attached.
+    """
+    # KMS documents the first name for all partitions, but some have another endpoint suffix.
     names = {f"ec2.{region}.amazonaws.com", kms_endpoint(region).replace("https://kms.", "ec2.")}
     through_ec2 = {"StringEquals": {"kms:CallerAccount": account, "kms:ViaService": sorted(names)}}
     managers = [f"arn:{partition}:iam::{account}:root", *administrators]
@@ -57,7 +60,7 @@ def key_policy(
         statements += [
             key_statement("UseThroughEc2", users, USE, through_ec2),
             key_statement("GrantToAttachedVolumes", users, ("kms:CreateGrant",), for_ebs),
-            # Without EC2, as deploys/ebs.py looks at the key itself.
+            # Not restricted to EC2: deploys/ebs.py reads the key directly.
             key_statement("Look", users, _LOOK),
         ]
     return {"Version": "2012-10-17", "Id": "kafka-strongbox-ebs", "Statement": statements}
@@ -68,7 +71,9 @@ def to_json(policy: Mapping[str, Any]) -> str:
 
 
 def same(one: Mapping[str, Any], other: Mapping[str, Any]) -> bool:
-    """Whether two policies say the same: AWS may hold a list of one as that one, in any order."""
+    """Return whether two policies are equivalent. AWS may reorder lists and unwrap
+    one-item lists.
+    """
     return bool(_normal(one) == _normal(other))
 
 

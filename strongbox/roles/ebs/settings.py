@@ -1,4 +1,4 @@
-"""Settings of EBS volumes that are encrypted under a customer's KMS key."""
+"""Settings of EBS volumes that are encrypted under a customer managed KMS key."""
 
 from __future__ import annotations
 
@@ -18,8 +18,8 @@ _INSTANCE = re.compile(r"i-[0-9a-f]{8,17}")
 _NAME = re.compile(r"[a-z][a-z0-9]{0,15}")
 # Of each type: the smallest size in GiB, the fewest and the most IOPS, and the most for each GiB.
 _LIMITS = {"gp3": (1, 3000, 80000, 500), "io2": (4, 100, 256000, 1000)}
-_BASELINE = 3000  # IOPS that the smallest volumes have too
-#: Of tags that this project sets and decides by.
+_BASELINE = 3000  # IOPS that even the smallest volumes get
+#: The prefix of the AWS tags that strongbox sets and relies on.
 TAG_PREFIX = "strongbox:"
 
 
@@ -37,7 +37,7 @@ Principals = Annotated[tuple[str, ...], AfterValidator(_principals)]
 
 
 class EbsVolume(Settings):
-    """One EBS volume of a host, made when there is none with the host's tags."""
+    """One declared EBS volume of a host. It is created if no volume has its tags."""
 
     size_gib: int = Field(
         ge=1, le=65536, description="Size in GiB: at least 1 for gp3 and 4 for io2."
@@ -50,6 +50,7 @@ class EbsVolume(Settings):
 
     @model_validator(mode="after")
     def _fits(self) -> EbsVolume:
+        """Check size, IOPS and throughput against AWS's limits for the volume type."""
         smallest, fewest, most, per_gib = _LIMITS[self.type]
         if self.size_gib < smallest:
             raise ValueError(f"size_gib of {self.type} must be at least {smallest}")
@@ -135,6 +136,7 @@ class EbsSettings(RoleSettings):
 
     @model_validator(mode="after")
     def _fits(self) -> EbsSettings:
+        """Check the formats of the EBS settings, and that they are consistent with each other."""
         if self.instance and not _INSTANCE.fullmatch(self.instance):
             raise ValueError("ebs_instance: must be the id of an EC2 instance, such as i-0abc…")
         if bool(self.instance) != bool(self.region):
@@ -189,25 +191,25 @@ class EbsSettings(RoleSettings):
         return self.kms_alias or f"alias/strongbox-{cluster}-ebs"
 
 
-# What may differ between hosts.
+# The settings that may differ between hosts.
 _OWN = {"instance", "volumes", "delete_old", "wait_s"}
 
 
 def problems(nodes: Mapping[str, EbsSettings], custody_key: str) -> list[str]:
-    """How the hosts' settings fit together, one line for each problem.
+    """Return one line for each conflict between the hosts' EBS settings.
 
-    :param custody_key: ARN of the key under which LUKS keys are wrapped, or empty.
+    :param custody_key: the ARN of the KMS key that wraps LUKS keys, or empty.
     """
-    here = {name: item for name, item in nodes.items() if item.instance}
+    ebs_hosts = {name: settings for name, settings in nodes.items() if settings.instance}
     shared = [field for field in EbsSettings.model_fields if field not in _OWN]
-    found = [
-        f"ebs_{field} differs between {who}: set it for all hosts"
-        for field, who in disagreements(here, shared).items()
+    conflicts = [
+        f"ebs_{field} differs between {hosts}: set it for all hosts"
+        for field, hosts in disagreements(ebs_hosts, shared).items()
     ]
-    found += duplicates(here, "instance")
-    return found + [
+    conflicts += duplicates(ebs_hosts, "instance")
+    return conflicts + [
         f"{name}: ebs_kms_key and custody_kms_key are the same key, so anyone who may attach a "
         "volume could unwrap its LUKS key: use two keys"
-        for name, item in here.items()
-        if item.kms_key and item.kms_key == custody_key
+        for name, settings in ebs_hosts.items()
+        if settings.kms_key and settings.kms_key == custody_key
     ]

@@ -1,9 +1,10 @@
-"""The way out for a volume that is not encrypted, or under another key: a copy takes its place.
+"""Plans the replacement of an unencrypted EBS volume, or one under another key, by an encrypted
+copy.
 
-Pure. `remaining` looks at what there is and names what is left to do, so a run that was killed at
-any point is finished by running it again. The old volume is first taken off its host, and
-only then copied: what is copied cannot be written to any more. It is never changed or deleted here;
-`plan_delete` does that, for one volume that the operator names.
+Pure. `remaining` derives the outstanding steps from the observed state, so a run that was killed at
+any point is finished by running it again. The old volume is detached before it is copied, so that
+nothing can write to it afterwards. Re-encryption never changes or deletes its data; `plan_delete`
+plans the deletion separately, for one volume that the operator names.
 """
 
 from __future__ import annotations
@@ -17,7 +18,9 @@ from strongbox.roles.ebs.plan import EbsRefusal, only
 
 
 class Step(Enum):
-    """Each ends when AWS and the host are done, and goes on with what a killed run has begun."""
+    """A step of re-encrypting a volume. Each waits for AWS and the host, and resumes a
+    killed run.
+    """
 
     STOP = "stop the broker"
     UNMOUNT = "unmount the old volume"
@@ -39,12 +42,12 @@ OTHER = "other"
 
 @dataclass(frozen=True)
 class HostState:
-    """What the host says.
+    """The state of the broker and its mount point, as the host reports it.
 
-    :param mounted: id of the EBS volume at the mount point, empty for none, `OTHER` for what is not
-        an EBS volume.
-    :param recorded: ids of the volumes that /etc/strongbox/ebs-verified has under the key.
-    :param in_sync: asked only once all else is done, as asking is slow.
+    :param mounted: the ID of the EBS volume at the mount point; empty if nothing is mounted,
+        `OTHER` for any other device.
+    :param recorded: IDs of the volumes that /etc/strongbox/ebs-verified lists under the KMS key.
+    :param in_sync: slow, so it is called only when all other steps are done.
     """
 
     running: bool
@@ -55,13 +58,13 @@ class HostState:
 
 @dataclass(frozen=True)
 class Swap:
-    """Everything that decides on the next step for one volume of one host.
+    """The observed state that determines the next step in re-encrypting one volume.
 
-    :param old: the volume to be replaced, or that was; None when there is none.
-    :param new: what takes its place; None before it is made.
-    :param plain: latest snapshot of the old volume.
-    :param sealed: latest copy of that under the key.
-    :param size_gib: declared size of the new volume.
+    :param old: the volume that is being or was replaced; None if it is gone.
+    :param new: its replacement; None until that is created.
+    :param plain: the latest snapshot of the old volume.
+    :param sealed: the latest copy of that snapshot that is encrypted under the key.
+    :param size_gib: the declared size of the new volume.
     """
 
     place: Place
@@ -84,38 +87,39 @@ def swap(
     snapshots: Sequence[Snapshot],
     size_gib: int,
 ) -> Swap | None:
-    """What there is to a re-encryption of this volume; None when it needs none.
+    """Return the state of a volume's re-encryption from its tagged resources; None if it needs
+    none.
 
-    :param snapshots: every snapshot with the place's tags, oldest first.
+    :param snapshots: all snapshots with this volume's tags, oldest first.
     """
-    if odd := [disk.id for disk in tagged if disk.stage is None]:
+    if invalid := [disk.id for disk in tagged if disk.stage is None]:
         raise EbsRefusal(
-            f"{place}: {', '.join(odd)}: the tag strongbox:state has an unknown value: restore "
+            f"{place}: {', '.join(invalid)}: the tag strongbox:state has an unknown value: restore "
             "its former value, which CloudTrail shows"
         )
     new = only(place, tagged, Stage.COPY, Stage.SWAPPED)
-    present = only(place, tagged, Stage.CURRENT)
+    current = only(place, tagged, Stage.CURRENT)
     if new is None:
-        if present is None or present.is_under(key):
+        if current is None or current.is_under(key):
             return None
-        source = present.id
+        source = current.id
     else:
         source = new.copy_of
-        if present is not None and present.id != source:
+        if current is not None and current.id != source:
             raise EbsRefusal(
-                f"{place}: {new.id} is a copy of {source or 'nothing'}, and {present.id} is the "
+                f"{place}: {new.id} is a copy of {source or 'nothing'}, and {current.id} is the "
                 "current volume: keep the one with the broker's current data (`lsblk -o "
                 "NAME,SERIAL,MOUNTPOINT` on the host shows which is mounted), and remove every tag "
                 "that starts with strongbox: from the other"
             )
     old = next((disk for disk in tagged if disk.id == source), None)
     sealed = plain = None
-    for item in snapshots:
-        if item.copy_of == source and item.state != "error":
-            if item.encrypted and item.key == key:
-                sealed = item
+    for snapshot in snapshots:
+        if snapshot.copy_of == source and snapshot.state != "error":
+            if snapshot.encrypted and snapshot.key == key:
+                sealed = snapshot
             else:
-                plain = item
+                plain = snapshot
     return Swap(place, key, instance, host, old, new, plain, sealed, size_gib)
 
 
@@ -124,9 +128,10 @@ def next_step(now: Swap) -> Step:
 
 
 def remaining(now: Swap) -> Iterator[Step]:
-    """All that is left to do, in order, if everything goes as it is meant to.
+    """Yield the outstanding steps of a volume's re-encryption in order, assuming that each
+    succeeds.
 
-    :raises EbsRefusal: when somebody has to look first.
+    :raises EbsRefusal: if the state needs an operator's attention first.
     """
     if refused := _refused(now):
         raise EbsRefusal(f"{now.place}: {refused}")
@@ -176,6 +181,7 @@ def _is_complete(snapshot: Snapshot | None) -> bool:
 
 
 def _refused(now: Swap) -> str:
+    """Return why the re-encryption cannot safely continue, or "" if it can."""
     old, new = now.old, now.new
     if new is not None:
         if not new.is_under(now.key):
@@ -238,9 +244,9 @@ def plan_delete(
     volumes: Mapping[Place, Sequence[EbsDisk]],
     snapshots: Mapping[Place, Sequence[Snapshot]],
 ) -> tuple[str, ...]:
-    """Ids of the snapshots that go with the old volume, once the operator names it.
+    """Check that a replaced volume is safe to delete; return the IDs of its snapshots.
 
-    :param instances: ids of the instances on which the volume that replaced it may be.
+    :param instances: IDs of the instances to which its replacement may be attached.
     """
     place = next((at for at, disks in volumes.items() if name in {d.id for d in disks}), None)
     if place is None:
@@ -261,12 +267,14 @@ def plan_delete(
             f"ebs_delete_old: {name} is {old.state}: it is kept until it is detached; detach it in "
             "EC2, then run again"
         )
-    # What replaced it may have been replaced since.
-    heir, copies = old, {disk.copy_of: disk for disk in tagged}
+    # Follow the chain: the replacement may itself have been replaced.
+    replacement, copies = old, {disk.copy_of: disk for disk in tagged}
     for _ in tagged:
-        heir = copies.get(heir.id, heir)
-    is_current = heir.stage is Stage.CURRENT and heir.is_attached and heir.is_under(key)
-    if not is_current or not set(heir.attached_to) <= set(instances):
+        replacement = copies.get(replacement.id, replacement)
+    is_current = (
+        replacement.stage is Stage.CURRENT and replacement.is_attached and replacement.is_under(key)
+    )
+    if not is_current or not set(replacement.attached_to) <= set(instances):
         under = key or "the KMS key"
         raise EbsRefusal(
             f"ebs_delete_old: {name} ({place}) is not deleted: it is kept until its replacement is "

@@ -1,6 +1,6 @@
-"""Brings the key and one volume to what is declared, step by step, looking again before each.
+"""Reconciles the KMS key and EBS volumes with the declaration, re-reading AWS before each step.
 
-Takes an AWS client as an argument and knows nothing of pyinfra.
+Takes the AWS client as an argument and does not depend on pyinfra.
 """
 
 from __future__ import annotations
@@ -26,7 +26,7 @@ from strongbox.roles.ebs.plan import (
 from strongbox.roles.ebs.policy import key_policy, to_json
 from strongbox.roles.ebs.swap import Step, Swap
 
-# A snapshot's first copy moves the whole volume; everything else takes seconds.
+# Multiplies the timeout: a first snapshot copies the whole volume, while other steps take seconds.
 SNAPSHOT_PATIENCE = 12
 Log = Callable[[str], None]
 
@@ -40,12 +40,15 @@ class KeyPlan:
 
     @property
     def arn(self) -> str | None:
-        """The key that is there and may be used, None when it is yet to be made."""
+        """The ARN of the existing, usable key, or None if it has yet to be created."""
         return self.seen.found.arn if self.seen.found else None
 
 
 def look_at_key(aws: Aws, host: EbsHost) -> KeyPlan:
-    """:raises EbsRefusal: when it is not to be used."""
+    """Read the KMS key from AWS and return it with the steps that it needs.
+
+    :raises EbsRefusal: if the key must not be used.
+    """
     settings, (account, partition) = host.settings, aws.identity()
     alias, pinned = settings.alias(host.cluster), settings.kms_key
     policy = key_policy(
@@ -60,18 +63,19 @@ def look_at_key(aws: Aws, host: EbsHost) -> KeyPlan:
         )
     orphans = () if by_alias or by_pin else aws.keys_of(host.cluster)
     default = aws.account_default() if settings.encryption_by_default else (False, "")
-    seen = KeysSeen(by_alias, orphans, by_pin, *default)
-    return KeyPlan(alias, policy, seen, plan_key(settings, alias, policy, seen))
+    observed = KeysSeen(by_alias, orphans, by_pin, *default)
+    return KeyPlan(alias, policy, observed, plan_key(settings, alias, policy, observed))
 
 
 def settle_key(aws: Aws, host: EbsHost, log: Log) -> str:
+    """Create or update the KMS key until it matches the declaration, and return its ARN."""
     taken: list[KeyStep] = []
-    look = partial(look_at_key, aws, host)
-    plan = look()
+    replan = partial(look_at_key, aws, host)
+    plan = replan()
     if KeyStep.CREATE in plan.steps:
         log("check whether an earlier run has just created the KMS key")
         aws.find(lambda: aws.key(plan.alias, host.cluster))
-        plan = look()
+        plan = replan()
     while plan.steps:
         step = plan.steps[0]
         if step in taken:
@@ -82,7 +86,7 @@ def settle_key(aws: Aws, host: EbsHost, log: Log) -> str:
         taken.append(step)
         log(step.value)
         _take_key_step(aws, host, plan, step)
-        plan = aws.until(look, lambda plan: not set(taken) & set(plan.steps))
+        plan = aws.until(replan, lambda plan: not set(taken) & set(plan.steps))
     assert plan.arn
     return plan.arn
 
@@ -108,37 +112,43 @@ def _take_key_step(aws: Aws, host: EbsHost, plan: KeyPlan, step: KeyStep) -> Non
 
 
 def plan_host(aws: Aws, host: EbsHost) -> tuple[str | None, dict[str, EbsDisk | None]]:
-    """The key, and the host's volumes as `plan_volume` has them."""
+    """Return the KMS key's ARN and the host's EBS volumes by name, with None for any that is
+    missing.
+    """
     settings, key = host.settings, look_at_key(aws, host).arn
-    there = aws.instances([settings.instance]), aws.volumes(host.cluster)
+    existing = aws.instances([settings.instance]), aws.volumes(host.cluster)
 
     def plan(name: str) -> EbsDisk | None:
-        return plan_volume(host.place(name), settings, key, *there)
+        return plan_volume(host.place(name), settings, key, *existing)
 
     return key, each(settings.volumes, plan)
 
 
 def look_at_volume(aws: Aws, host: EbsHost, name: str, key: str) -> tuple[EbsDisk | None, Instance]:
-    """:raises EbsRefusal: when the volume cannot be used as it is."""
+    """Return a declared volume's EBS volume, or None if it is missing, and the host's instance.
+
+    :raises EbsRefusal: if the volume cannot be used as it is.
+    """
     instances, volumes = aws.instances([host.settings.instance]), aws.volumes(host.cluster)
     disk = plan_volume(host.place(name), host.settings, key, instances, volumes)
     return disk, instances[host.settings.instance]
 
 
 def settle_volume(aws: Aws, host: EbsHost, name: str, key: str, log: Log) -> EbsDisk:
-    """Makes and attaches the volume if it is not there, and returns it as it was last seen:
-    attached, and encrypted under the key."""
-    place, made = host.place(name), ""
+    """Create and attach a volume as needed; return it once AWS reports it attached and
+    encrypted.
+    """
+    place, created_id = host.place(name), ""
     while True:
         disk, instance = look_at_volume(aws, host, name, key)
-        if disk is None and made:
+        if disk is None and created_id:
             raise AwsError(
-                f"AWS: {made} was created, but is not listed with its tags yet: run again"
+                f"AWS: {created_id} was created, but is not listed with its tags yet: run again"
             )
         if disk is None:
-            made = aws.create_volume(place, host.settings, key, instance.zone)
-            log(f"volume {name!r}: {made} was created")
-            aws.wait_volume(made, "available")
+            created_id = aws.create_volume(place, host.settings, key, instance.zone)
+            log(f"volume {name!r}: {created_id} was created")
+            aws.wait_volume(created_id, "available")
         elif disk.is_attached:
             return disk
         else:
@@ -147,7 +157,7 @@ def settle_volume(aws: Aws, host: EbsHost, name: str, key: str, log: Log) -> Ebs
 
 
 def _put_on(aws: Aws, place: Place, disk: EbsDisk, instance: Instance) -> None:
-    """Attaches the volume, once AWS is done with what it does with it, and waits for that."""
+    """Wait for any pending change to a volume, attach it, and wait for the attachment."""
     if disk.state == "in-use" and disk.attachment != "detaching":
         aws.wait_volume(disk.id, "in-use")
         return
@@ -163,26 +173,26 @@ def _put_on(aws: Aws, place: Place, disk: EbsDisk, instance: Instance) -> None:
 
 
 def take_swap_step(aws: Aws, host: EbsHost, now: Swap, step: Step) -> None:
-    """The steps of a re-encryption that are AWS's.
+    """Carry out one of the re-encryption steps that are AWS requests.
 
-    :raises AwsError: when it did not succeed; run again, it goes on there.
+    :raises AwsError: if the step fails. The next run resumes at that step.
     """
-    place, key, patience = now.place, now.key, aws.wait_s * SNAPSHOT_PATIENCE
+    place, key, timeout_s = now.place, now.key, aws.wait_s * SNAPSHOT_PATIENCE
     old, new = now.old, now.new
     match step:
         case Step.DETACH if old:
             aws.detach(old.id, now.instance.id, old.device)
         case Step.SNAPSHOT if old:
-            made = now.plain.id if now.plain else aws.create_snapshot(place, old.id)
-            aws.wait_snapshot(made, patience)
+            resource_id = now.plain.id if now.plain else aws.create_snapshot(place, old.id)
+            aws.wait_snapshot(resource_id, timeout_s)
         case Step.SEAL if now.sealed:
-            aws.wait_snapshot(now.sealed.id, patience)
+            aws.wait_snapshot(now.sealed.id, timeout_s)
         case Step.SEAL if old and now.plain:
-            aws.wait_snapshot(aws.copy_snapshot(place, now.plain.id, old.id, key), patience)
+            aws.wait_snapshot(aws.copy_snapshot(place, now.plain.id, old.id, key), timeout_s)
         case Step.CREATE if old and now.sealed:
             zone = now.instance.zone
-            made = aws.create_volume(place, host.settings, key, zone, old.id, now.sealed.id)
-            aws.wait_volume(made, "available")
+            resource_id = aws.create_volume(place, host.settings, key, zone, old.id, now.sealed.id)
+            aws.wait_volume(resource_id, "available")
         case Step.ATTACH if new:
             _put_on(aws, place, new, now.instance)
         case Step.RETIRE if old:
@@ -198,7 +208,9 @@ def take_swap_step(aws: Aws, host: EbsHost, now: Swap, step: Step) -> None:
 
 
 def delete_old(aws: Aws, volume: str, snapshots: Sequence[str]) -> None:
-    """Snapshots first: a volume that is still there is found again when this is interrupted."""
+    """Delete the snapshots and then the volume, so that an interrupted run still finds
+    the volume.
+    """
     for snapshot in snapshots:
         done = ("InvalidSnapshot.NotFound",)
         aws.call("ec2", "delete_snapshot", done=done, SnapshotId=snapshot)

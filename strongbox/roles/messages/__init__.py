@@ -1,0 +1,1 @@
+"""End-to-end message encryption: the applications' settings, signing keys and key policies."""

@@ -1,4 +1,4 @@
-"""The keys of message encryption, for the inventory."""
+"""Lists the keys of message encryption for the key inventory."""
 
 from __future__ import annotations
 
@@ -23,9 +23,11 @@ _TOKEN_FILE = "~/.vault-token"  # noqa: S105
 
 
 def message_keys(settings: MessagesSettings, custody: CustodySettings, ask: bool) -> Iterator[Key]:
-    """List the topics' keys. Only the first key of a topic encrypts, and has a cryptoperiod.
+    """Yield key inventory entries for the topics' keys.
 
-    :param ask: whether to ask key services for their dates.
+    Only the first key of a topic encrypts, so only that one has a cryptoperiod.
+
+    :param ask: whether to query the key services for the keys' dates.
     """
     client = cache(partial(_vault_client, settings, custody))
     encrypting = {topic.keys[0] for topic in settings.topics.values()}
@@ -51,6 +53,7 @@ def message_keys(settings: MessagesSettings, custody: CustodySettings, ask: bool
 def _of_key(
     settings: MessagesSettings, key: str, use: Use, client: Callable[[], VaultClient]
 ) -> Iterator[Key]:
+    """Yield the key inventory entries for one message key: with age, one for each recipient."""
     scheme, _, name = key.partition(":")
     if scheme == "aws-kms":
         yield kms_key(use, name, settings.aws_endpoint)
@@ -70,13 +73,15 @@ def _of_key(
 
 
 def _vault_address(settings: MessagesSettings) -> str:
-    """Return the address without a user name and password, which a report must not show."""
+    """Return Vault's address without a user name and password, which a report must not show."""
     url = urlsplit(settings.vault_address)
     return url._replace(netloc=url.netloc.rpartition("@")[2]).geturl().rstrip("/")
 
 
 def _vault_client(settings: MessagesSettings, custody: CustodySettings) -> VaultClient:
-    """The applications' token is not on this machine, so the operator's own login is used."""
+    """Return a Vault client with the operator's login: the applications' token is not available
+    here.
+    """
     address = _vault_address(settings)
     if address == custody.vault_address.rstrip("/"):
         return custody.vault_client()
@@ -91,19 +96,21 @@ def writer_keys(
     commands: Mapping[str, str],
     connectors: Mapping[str, str],
 ) -> Iterator[Key]:
-    """List the signing keys that readers accept. A writer signs with its newest one.
+    """Yield key inventory entries for the signing keys that readers accept.
+
+    A writer signs with its newest key.
 
     :param folder: ``issued`` in the CA directory.
-    :param commands: by writer, the command that renews its bundle.
-    :param connectors: by connector, the directory of its secrets on the workers.
+    :param commands: writer -> the command that renews its bundle.
+    :param connectors: connector -> the directory of its secrets on the workers.
     """
     for writer in sorted({name for topic in settings.topics.values() for name in topic.writers}):
         dates = signing_keys.dates(folder, writer)
         command = commands.get(writer, f"strongbox client -i INVENTORY {writer}")
-        place = "client bundle"
+        location = "client bundle"
         rotation = f"delete {SIGNING_KEY} from the bundle, if it is here, then run `{command}`"
         if writer in connectors:
-            place = "the connector's secrets on the workers"
+            location = "the connector's secrets on the workers"
             rotation = (
                 f"as root on every worker, run `rm -f {connectors[writer]}/*/{SIGNING_KEY}`, then "
                 "run `pyinfra INVENTORY deploys/connectors.py`. Readers refuse its new records "
@@ -115,7 +122,7 @@ def writer_keys(
                 id=key_id,
                 name=f"{'former ' if index else ''}signing key of {writer}",
                 purpose="still accepted by readers" if index else "signs encrypted records",
-                place=place,
+                place=location,
                 is_on_host=False,
                 algorithm=Algorithm("ECDSA P-256", "signature"),
                 material="private-key",

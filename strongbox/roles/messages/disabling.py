@@ -1,4 +1,6 @@
-"""Has AWS KMS or Vault no longer open what a key of messages encrypted, until that is undone."""
+"""Disables a message key in AWS KMS or Vault, so that its records cannot be decrypted.
+Reversible.
+"""
 
 from __future__ import annotations
 
@@ -19,11 +21,14 @@ _KEYS = "strongbox messages keys -i INVENTORY '*'"
 
 
 class DisablingError(OperatorError):
-    """A key that cannot be disabled; one line with the remedy."""
+    """A message key cannot be disabled. The one-line message names the fix."""
 
 
 def find(settings: MessagesSettings, key: str, version: int, token_file: str) -> ServedKey:
-    """:param version: the last one to disable; 0 for all."""
+    """Look up a message key in AWS KMS or Vault, and return an object that can disable it.
+
+    :param version: the last key version to disable, or 0 for all.
+    """
     scheme, _, key_id = key.partition(":")
     if scheme == "age":
         raise DisablingError(
@@ -38,7 +43,10 @@ def find(settings: MessagesSettings, key: str, version: int, token_file: str) ->
 
 
 class KmsKey:
-    """:ivar newest: whether what it encrypts now would not be opened either."""
+    """Disables a message key in AWS KMS, with all its versions.
+
+    :ivar newest: whether the version that currently encrypts is disabled too.
+    """
 
     newest = True
 
@@ -55,11 +63,11 @@ class KmsKey:
             )
 
     def ends(self, version: str) -> bool:
-        """Whether that version is one of those that are disabled."""
+        """Return whether `disable` affects the given key version: always, with KMS."""
         return True
 
     def disable(self) -> list[str]:
-        """What to know then, in a line each."""
+        """Disable the key, and return notes for the operator, one per line."""
         with self._asking("DisableKey"):
             self._kms.disable_key(KeyId=self._found["KeyId"])
         related = self._found.get("MultiRegionConfiguration", {})
@@ -76,6 +84,9 @@ class KmsKey:
 
     @contextmanager
     def _asking(self, action: str) -> Iterator[None]:
+        """Re-raise errors from a KMS request as `DisablingError`, with the AWS libraries' logging
+        muted.
+        """
         from botocore.exceptions import ClientError
 
         remedies = {
@@ -89,7 +100,7 @@ class KmsKey:
         try:
             with quiet():
                 yield
-        except Exception as error:  # whoever gives credentials has errors of its own
+        except Exception as error:  # credential providers raise errors of their own
             code = type(error).__name__
             if isinstance(error, ClientError):
                 code = str(error.response.get("Error", {}).get("Code", ""))
@@ -98,22 +109,24 @@ class KmsKey:
 
 
 class VaultKey:
+    """Disables a Vault transit key up to a version, by raising its ``min_decryption_version``."""
+
     def __init__(
         self, settings: MessagesSettings, key_id: str, version: int, token_file: str
     ) -> None:
         mount, _, name = key_id.rpartition("/")
         namespace = settings.vault_namespace.strip("/")
         self._path = "/".join(filter(None, (namespace, mount, "keys", name)))
-        by_hand = (
+        manual_steps = (
             f"once `{_KEYS}` shows no topic with the versions to disable, run "
             f"`vault write {self._path}/config min_decryption_version=OLDEST_VERSION_TO_KEEP`"
         )
         if not settings.vault_address:
-            raise DisablingError(f"messages_vault_address is not set: set it, or, {by_hand}")
-        # An agent of the applications' machines need not be on this one.
-        self._else = f"; or, {by_hand}" if settings.vault_address.startswith("http:") else ""
+            raise DisablingError(f"messages_vault_address is not set: set it, or, {manual_steps}")
+        # A local Vault Agent on the applications' machines may not run on this machine.
+        self._else = f"; or, {manual_steps}" if settings.vault_address.startswith("http:") else ""
         try:
-            authority = certificates(settings.vault_ca_file, "messages_vault_ca_file")
+            ca_certificates = certificates(settings.vault_ca_file, "messages_vault_ca_file")
         except CustodyError as error:
             raise DisablingError(
                 f"{error}. The file is needed on this machine too, at the same path as on the "
@@ -122,11 +135,14 @@ class VaultKey:
         self._client = VaultClient(
             settings.vault_address.rstrip("/"),
             lambda: token(token_file, "name another file with --token-file"),
-            authority,
+            ca_certificates,
         )
-        found = self._ask()
-        self._latest, self._least = int(found["latest_version"]), found["min_decryption_version"]
-        self._least_written = found["min_encryption_version"]
+        key_info = self._ask()
+        self._latest, self._least = (
+            int(key_info["latest_version"]),
+            key_info["min_decryption_version"],
+        )
+        self._least_written = key_info["min_encryption_version"]
         if version > self._latest:
             raise DisablingError(
                 f"{key_id} has no version {version}: the latest is {self._latest}; give that "
@@ -136,16 +152,19 @@ class VaultKey:
         self.newest = self._last == self._latest
 
     def ends(self, version: str) -> bool:
+        """Return whether `disable` affects the given key version. One that is not a number counts
+        too.
+        """
         return not version.isdecimal() or int(version) <= self._last
 
     def disable(self) -> list[str]:
         if self.newest:
-            # Vault always opens the newest version.
+            # Rotate first: Vault's newest key version cannot be disabled.
             self._ask("/rotate", {})
-        least = str(max(self._last + 1, self._least))
-        body = {"min_decryption_version": least}
+        min_version = str(max(self._last + 1, self._least))
+        body = {"min_decryption_version": min_version}
         if self._least_written:
-            body["min_encryption_version"] = str(max(int(least), self._least_written))
+            body["min_encryption_version"] = str(max(int(min_version), self._least_written))
         self._ask("/config", body)
         return [f"to undo it: vault write {self._path}/config min_decryption_version={self._least}"]
 

@@ -1,6 +1,6 @@
-"""The check of message encryption: the heads of sampled records against the declaration.
+"""Checks message encryption by comparing the headers of sampled record values with the declaration.
 
-docs/message-format.md specifies a head. Reading it needs no key.
+docs/message-format.md specifies this header, the "head". Reading it needs no key.
 """
 
 from __future__ import annotations
@@ -20,94 +20,107 @@ SAMPLES = 10
 _MAGIC, _VERSION = b"\xf8SB", b"\x01"
 _FLAGS_AT, _TEXTS_AT = 6, 23
 
-#: Each record's topic, and the beginning of its value.
+#: Each record's topic and the first bytes of its value.
 Samples = Sequence[tuple[str, bytes]]
 
 
 def sample(name: str, settings: MessagesSettings, folder: str) -> Samples:
-    """Read recent records of the declared topics on the broker of that name.
+    """Read recent records of the declared topics on the named broker.
 
-    :param folder: its temporary one.
+    :param folder: the broker's temporary directory.
     """
     topics = "|".join(settings.topics).replace(".", "[.]").replace("*", ".*")
-    asked = {"topics": topics, "most": SAMPLES, "folder": folder}
-    return known(recall(Question(NewestMessages, asked), name), "the newest messages")
+    arguments = {"topics": topics, "most": SAMPLES, "folder": folder}
+    return known(recall(Question(NewestMessages, arguments), name), "the newest messages")
 
 
 def deviations(name: str, settings: MessagesSettings, folder: str) -> list[str]:
+    """Sample records on the named broker, and return a line for each deviation from the
+    declaration.
+    """
     return judged(settings, sample(name, settings, folder))
 
 
 def evaluate(settings: MessagesSettings, messages: Samples, others: Iterable[str]) -> Judgement:
-    """Return the result of the check. Tombstones and plaintext are no evidence of encryption.
+    """Return the result of the message encryption check for sampled records.
 
-    :param others: topics of ``access_topics``; the evidence names those that are not encrypted.
+    Tombstones and plaintext records do not count as evidence of encryption.
+
+    :param others: the topics in ``access_topics``. The evidence names those without encryption.
     """
     off = [
         f"messages_topics: {topic}: clear_until = {day!r}"
         for topic, day in plaintext_allowed(settings).items()
     ]
-    # Patterns may wait for their first topic. A topic that is declared by name should be there.
+    # A pattern may not match a topic yet, but a topic that is declared by name should exist.
     if not messages and all(name.endswith("*") for name in settings.topics):
         off.append(f"messages_topics matches no topic with records ({few([*settings.topics])})")
     encrypted = [topic for topic, value in messages if value.startswith(_MAGIC)]
-    seen = (
+    evidence = (
         f"{counted(len(encrypted), 'encrypted record')} from {few(sorted({*encrypted}))}, one per "
         "sampled partition"
         if encrypted
         else f"no record with a value could be sampled from {few([*settings.topics])}"
     )
     if plain := sorted(topic for topic in others if settings.of(topic) is None):
-        seen += f"; declared topics without message encryption: {few(plain)}"
-    return Judgement(judged(settings, messages), Observed(len(encrypted), seen), off=off)
+        evidence += f"; declared topics without message encryption: {few(plain)}"
+    return Judgement(judged(settings, messages), Observed(len(encrypted), evidence), off=off)
 
 
 def plaintext_allowed(settings: MessagesSettings) -> dict[str, str]:
     """Return ``clear_until`` of each topic whose readers still accept unencrypted records."""
     today = str(datetime.now(UTC).date())
-    return {name: it.clear_until for name, it in settings.topics.items() if it.clear_until >= today}
+    return {
+        name: topic.clear_until
+        for name, topic in settings.topics.items()
+        if topic.clear_until >= today
+    }
 
 
 def judged(settings: MessagesSettings, messages: Samples) -> list[str]:
-    """Return one line for each way in which the records of a topic deviate."""
-    found: dict[str, None] = {}
+    """Return one line for each way in which a topic's sampled records deviate from the
+    declaration.
+    """
+    findings: dict[str, None] = {}
     for topic, value in messages:
-        item = settings.of(topic)
-        if item is None or value == NULL.encode():
+        declared = settings.of(topic)
+        if declared is None or value == NULL.encode():
             continue
         if not value.startswith(_MAGIC):
-            if item.clear_until < str(datetime.now(UTC).date()):
+            if declared.clear_until < str(datetime.now(UTC).date()):
                 line = (
                     f"topic {topic} has an unencrypted message: make its producers encrypt, "
                     "or set clear_until in messages_topics during a migration"
                 )
-                found[line] = None
+                findings[line] = None
             continue
         heads = {
             _texts(settings.domain, settings.origin(topic), writer, *key.split(":", 1)): key
-            for writer in item.writers
-            for key in item.keys
+            for writer in declared.writers
+            for key in declared.keys
         }
         head = next((head for head in heads if value.startswith(head, _TEXTS_AT)), None)
-        right = value.startswith(_VERSION, len(_MAGIC)) and value.startswith(b"\0", _FLAGS_AT)
-        if not right or head is None:
+        is_known_format = value.startswith(_VERSION, len(_MAGIC)) and value.startswith(
+            b"\0", _FLAGS_AT
+        )
+        if not is_known_format or head is None:
             line = (
                 f"topic {topic} has a message with an undeclared writer or key: find its "
                 "producer, or declare both in messages_topics"
             )
-            found[line] = None
+            findings[line] = None
         elif not value.startswith(_key_version(settings, heads[head]), _TEXTS_AT + len(head)):
             line = (
                 f"topic {topic} has a recent message for other recipients than {heads[head]} has "
                 "in messages_age_recipients: give its writers new client bundles; an idle "
                 "partition is reported until it gets new messages"
             )
-            found[line] = None
-    return list(found)
+            findings[line] = None
+    return list(findings)
 
 
 def _key_version(settings: MessagesSettings, key: str) -> bytes:
-    """Return the version field for an age key; nothing for others, which a key service rotates."""
+    """Return the expected version field for an age key, or b"" for a key that a service rotates."""
     scheme, _, name = key.partition(":")
     if scheme != "age":
         return b""

@@ -1,4 +1,4 @@
-"""What brokers have of messages."""
+"""Samples recent Kafka records on a broker, for the message encryption check."""
 
 from __future__ import annotations
 
@@ -10,10 +10,10 @@ from typing_extensions import override
 from strongbox.roles.common.facts import END, Fact, shell_words
 
 NULL = "strongbox-null"
-# Kafka's tools unpack libraries, here into memory: a verification changes nothing on a host. One of
-# the last two offsets is read, as the very last may be the mark of a transaction, and no message.
-# A file says how to print it: 4.4 warns on standard output of options that do, 3.9 lacks others.
-# Without any topic, the tool for offsets fails.
+# Kafka's tools unpack libraries, so they get a tmpfs: verification must not change a host. Reading
+# starts two offsets before the end, as the last may be a transaction marker instead of a message.
+# The formatter is configured by a file: 4.4 warns on standard output about the options for that,
+# and 3.9 lacks the newer ones. get-offsets fails if there is no topic at all.
 _NEWEST = f"""
 mount -t tmpfs -o mode=1777 tmpfs "$3" || exit 0
 (umask 022; printf '%s\\n' line.separator= null.literal={NULL} >"$3/printed") || exit 0
@@ -37,19 +37,18 @@ echo; echo {END}; fi
 
 
 class NewestMessages(Fact[list[tuple[str, bytes]]]):
-    """
-    A new message of each of some partitions, with its topic: what it begins with.
+    """Fact: the topic and first bytes of a recent message in each of some random partitions.
 
-    + topics: regular expression for their names
-    + most: so many partitions, others each time
+    + topics: a regular expression for the topic names
+    + most: the maximum number of partitions to sample
     """
 
     @override
     def command(self, topics: str, most: int, folder: str) -> StringCommand:
-        words = shell_words([_NEWEST, "sh", topics, str(most), folder])
-        return StringCommand("unshare --mount sh -c", *words)
+        argv = shell_words([_NEWEST, "sh", topics, str(most), folder])
+        return StringCommand("unshare --mount sh -c", *argv)
 
     def read(self, lines: list[str]) -> list[tuple[str, bytes]] | None:
         pairs = [line.partition(" ") for line in lines if line]
-        found = [(topic, base64.b64decode(text)) for topic, _, text in pairs]
-        return found if all(value for _, value in found) else None
+        samples = [(topic, base64.b64decode(text)) for topic, _, text in pairs]
+        return samples if all(value for _, value in samples) else None

@@ -1,4 +1,4 @@
-"""What an application gets to encrypt and decrypt its messages, rendered. Pure."""
+"""Renders the properties with which an application encrypts and decrypts its messages. Pure."""
 
 from __future__ import annotations
 
@@ -26,57 +26,64 @@ def read(settings: MessagesSettings, name: str) -> list[str]:
 def properties(
     settings: MessagesSettings, name: str, key_file: str, accepted: Mapping[str, Sequence[str]]
 ) -> dict[str, str]:
-    """Settings of the libraries, for the topics of one application; none if it has none.
+    """Return one application's settings for the encryption libraries; empty if it has no topics.
 
-    :param key_file: where it has its signing key, as a writer.
-    :param accepted: writer -> its public keys. A topic of which no writer has one is left out for
-        readers, whose library then refuses to read it.
+    :param key_file: the path of its signing key, if it is a writer.
+    :param accepted: writer -> its public keys. If no writer of a topic has one, readers get no list
+        of its writers, and their library refuses to read the topic.
     """
     writes, reads = written(settings, name), read(settings, name)
-    found = _headers(settings, reads)
+    result = _headers(settings, reads)
     if skipped := [session for topic in reads for session in settings.topics[topic].skip_sessions]:
-        found["strongbox.skip.sessions"] = ",".join(dict.fromkeys(skipped))
+        result["strongbox.skip.sessions"] = ",".join(dict.fromkeys(skipped))
     if writes and name in settings.join_secret_files:
-        found["strongbox.join.secret.file"] = settings.join_secret_files[name]
+        result["strongbox.join.secret.file"] = settings.join_secret_files[name]
     for topic in dict.fromkeys((*writes, *reads)):
-        item = settings.topics[topic]
-        keys = item.keys if topic in reads else item.keys[:1]
-        found[f"strongbox.keys.{topic}"] = ",".join(keys)
+        declared = settings.topics[topic]
+        keys = declared.keys if topic in reads else declared.keys[:1]
+        result[f"strongbox.keys.{topic}"] = ",".join(keys)
         scheme, _, key_id = keys[0].partition(":")
         if topic in writes and scheme == "age":
-            found[f"strongbox.age.recipients.{key_id}"] = ",".join(settings.age_recipients[key_id])
-        writers = [f"{who}:{key}" for who in item.writers for key in accepted.get(who, ())]
+            result[f"strongbox.age.recipients.{key_id}"] = ",".join(settings.age_recipients[key_id])
+        writers = [
+            f"{writer}:{key}" for writer in declared.writers for key in accepted.get(writer, ())
+        ]
         if topic in reads and writers:
-            found[f"strongbox.writers.{topic}"] = ",".join(writers)
-            found |= {f"strongbox.renamed.{mirror}": topic for mirror in item.mirrors}
-        if topic in reads and item.clear_until:
-            found[f"strongbox.clear.until.{topic}"] = item.clear_until
+            result[f"strongbox.writers.{topic}"] = ",".join(writers)
+            result |= {f"strongbox.renamed.{mirror}": topic for mirror in declared.mirrors}
+        if topic in reads and declared.clear_until:
+            result[f"strongbox.clear.until.{topic}"] = declared.clear_until
         for field in (field for key in keys for field in _OF_SCHEME[key.partition(":")[0]]):
             value = getattr(settings, field)
             if value and (topic in reads or field != "age_identity_file"):
-                found[f"strongbox.{field.replace('_', '.')}"] = value
-    found |= _exclusions(settings, found, writes)
+                result[f"strongbox.{field.replace('_', '.')}"] = value
+    result |= _exclusions(settings, result, writes)
     if writes:
-        found |= {"strongbox.writer": name, KEY_FILE: key_file}
-    return {"strongbox.domain": settings.domain, **dict(sorted(found.items()))} if found else {}
+        result |= {"strongbox.writer": name, KEY_FILE: key_file}
+    return {"strongbox.domain": settings.domain, **dict(sorted(result.items()))} if result else {}
 
 
 def _headers(settings: MessagesSettings, reads: Sequence[str]) -> dict[str, str]:
-    """One setting where all topics agree, as libraries of every release know that one."""
+    """Return the properties that list the record headers that a reader needs.
+
+    If all its topics agree, this is the single property that libraries of every release understand.
+    """
     listed = {topic: settings.topics[topic].headers for topic in reads}
     if len({frozenset(names) for names in listed.values()}) == 1:
-        found = {"strongbox.headers": listed[reads[0]]}
+        by_setting = {"strongbox.headers": listed[reads[0]]}
     else:
-        found = {f"strongbox.headers.{topic}": names for topic, names in listed.items()}
-    return {setting: ",".join(dict.fromkeys(names)) for setting, names in found.items() if names}
+        by_setting = {f"strongbox.headers.{topic}": names for topic, names in listed.items()}
+    return {
+        setting: ",".join(dict.fromkeys(names)) for setting, names in by_setting.items() if names
+    }
 
 
 def _exclusions(
     settings: MessagesSettings, given: Mapping[str, str], writes: Sequence[str]
 ) -> dict[str, str]:
-    """Settings that keep an application's patterns away from topics with another declaration.
+    """Return properties that keep an application's topic patterns off separately declared topics.
 
-    :param given: its other settings.
+    :param given: the application's other properties.
     """
 
     def patterns(topic: str) -> list[str]:
@@ -86,20 +93,20 @@ def _exclusions(
         own = f"strongbox.{family}.{topic}" in given
         return not own and any(f"strongbox.{family}.{name}" in given for name in patterns(topic))
 
-    found = {}
-    for topic, item in settings.topics.items():
+    exclusions = {}
+    for topic, declared in settings.topics.items():
         if inherits("keys", topic):
-            found[f"strongbox.keys.{topic}"] = _NONE
+            exclusions[f"strongbox.keys.{topic}"] = _NONE
         elif inherits("writers", topic):
-            found[f"strongbox.writers.{topic}"] = _NONE
+            exclusions[f"strongbox.writers.{topic}"] = _NONE
         elif inherits("clear.until", topic) and f"strongbox.writers.{topic}" in given:
-            # For applications whose library is older and would take the pattern's date.
-            found[f"strongbox.clear.until.{topic}"] = _OVER
-        for mirror in item.mirrors:
-            is_read = f"strongbox.renamed.{mirror}" in given  # and that wins over a pattern
+            # An older library would otherwise apply the pattern's date.
+            exclusions[f"strongbox.clear.until.{topic}"] = _OVER
+        for mirror in declared.mirrors:
+            is_read = f"strongbox.renamed.{mirror}" in given  # which overrides a pattern
             if inherits("keys", mirror) and (not is_read or {*patterns(mirror)} & {*writes}):
-                found[f"strongbox.keys.{mirror}"] = _NONE
-    return found
+                exclusions[f"strongbox.keys.{mirror}"] = _NONE
+    return exclusions
 
 
 def render(properties: Mapping[str, str]) -> bytes:

@@ -1,4 +1,4 @@
-"""What message encryption adds to a host."""
+"""Adds the message encryption check and its key inventory entries to a host."""
 
 from __future__ import annotations
 
@@ -17,7 +17,7 @@ MESSAGES = Check(
     "Sampled recent messages in declared topics are encrypted, and name a declared writer and key",
     ("PCI 3.5.1.2", "164.312(a)(2)(iv)", "SC-8(1)", "SC-28(1)"),
 )
-# The other requirements are met by TLS and encrypted volumes. This one is not.
+# TLS and encrypted volumes meet the other requirements, but not this one.
 _UNUSED = replace(MESSAGES, serves=("PCI 3.5.1.2",))
 
 
@@ -46,6 +46,7 @@ class Messages(Part):
         yield from writer_keys(cluster.messages, issued, commands, self.here.connector_secrets)
 
     def _check(self) -> Judgement:
+        """Sample recent records on this broker and check that they are encrypted as declared."""
         cluster = self.here.cluster
         messages = sample(self.here.name, cluster.messages, self.here.running.layout.tmp)
         return evaluate(cluster.messages, messages, cluster.access.topics)

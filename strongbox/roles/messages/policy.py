@@ -1,4 +1,4 @@
-"""What writers and readers have to be permitted where their keys are held. Pure."""
+"""Builds the KMS and Vault policies that writers and readers of encrypted topics need. Pure."""
 
 from __future__ import annotations
 
@@ -9,57 +9,68 @@ from strongbox.roles.custody.kms_policy import CONTEXT, Policy, check_role, key_
 from strongbox.roles.custody.vault.policy import path
 from strongbox.roles.messages.settings import MessagesSettings
 
-# How the libraries learn when their token runs out.
+# Lets the libraries look up when their token expires.
 _LOOK_AT_OWN = 'path "auth/token/lookup-self" {\n  capabilities = ["read"]\n}\n'
 
 
 def kms(settings: MessagesSettings, role: Callable[[str, str], str]) -> dict[str, list[Policy]]:
-    """Statements for the policy of each KMS key, by its ARN.
+    """Return the policy statements that each KMS message key needs, by the key's ARN.
 
-    :param role: the role of an application, from a key's ARN and the application's name.
+    :param role: returns an application's IAM role, given a key's ARN and the application's name.
     """
-    # Topics with the same roles share a statement, as a policy has few bytes. Patterns do not: each
-    # leaves out others.
+    # Topics with the same roles share a statement, because a policy's size is limited. Patterns do
+    # not, as each has its own exclusions.
     topics: dict[str, dict[tuple[str, ...], list[str]]] = {}
-    for topic, item in settings.topics.items():
-        for arn in _keys(item.keys, "aws-kms"):
-            # Writers, with all keys: they do not change to another at the same moment.
-            for names, action in ((item.writers, "GenerateDataKey"), (item.readers, "Decrypt")):
-                alone = topic if topic.endswith("*") else ""
-                who = (action, alone, *sorted(role(arn, name) for name in names))
-                topics.setdefault(arn, {}).setdefault(who, []).append(topic)
-    found: dict[str, list[Policy]] = {}
+    for topic, declared in settings.topics.items():
+        for arn in _keys(declared.keys, "aws-kms"):
+            # Writers get all keys, because they do not all switch to a new key at once.
+            for names, action in (
+                (declared.writers, "GenerateDataKey"),
+                (declared.readers, "Decrypt"),
+            ):
+                pattern = topic if topic.endswith("*") else ""
+                group = (action, pattern, *sorted(role(arn, name) for name in names))
+                topics.setdefault(arn, {}).setdefault(group, []).append(topic)
+    by_key: dict[str, list[Policy]] = {}
     for arn, shared in topics.items():
-        statements = found.setdefault(arn, [])
-        for (action, _, *roles), its in shared.items():
-            for one in roles:
-                check_role(one)
+        statements = by_key.setdefault(arn, [])
+        for (action, _, *roles), topic_names in shared.items():
+            for role_arn in roles:
+                check_role(role_arn)
             if roles:
-                sid, condition = f"Messages{len(statements) + 1}", _only(settings, its)
+                sid, condition = f"Messages{len(statements) + 1}", _only(settings, topic_names)
                 statements.append(key_statement(sid, roles, (f"kms:{action}",), condition))
-    return found
+    return by_key
 
 
 def vault(settings: MessagesSettings) -> dict[str, str]:
-    """A policy for each application. Vault refuses every parameter that is not named, so batches
-    too, which could be about other topics."""
+    """Return the text of a Vault policy for each application.
+
+    Vault refuses parameters that a policy does not list. That rules out batch requests, which could
+    name other topics.
+    """
     paths: dict[str, dict[tuple[str, str], list[str]]] = {}
-    for topic, item in settings.topics.items():
-        for key in _keys(item.keys, "vault"):
-            for who, action in ((item.writers, "encrypt"), (item.readers, "decrypt")):
-                for application in who:
-                    its = paths.setdefault(application, {})
-                    its.setdefault((action, key), []).append(topic)
+    for topic, declared in settings.topics.items():
+        for key in _keys(declared.keys, "vault"):
+            for applications, action in (
+                (declared.writers, "encrypt"),
+                (declared.readers, "decrypt"),
+            ):
+                for application in applications:
+                    rules = paths.setdefault(application, {})
+                    rules.setdefault((action, key), []).append(topic)
     return {
         application: "".join(
-            (_LOOK_AT_OWN, *(_path(settings, *path, topics) for path, topics in its.items()))
+            (_LOOK_AT_OWN, *(_path(settings, *path, topics) for path, topics in rules.items()))
         )
-        for application, its in paths.items()
+        for application, rules in paths.items()
     }
 
 
 def _path(settings: MessagesSettings, action: str, key: str, topics: Sequence[str]) -> str:
-    # Vault lets nobody do what is denied, so a pattern stays open where one of its own lies within.
+    """Return the Vault policy block that allows an action with a key for the given topics only."""
+    # A denial always wins in Vault, so a pattern that covers one of the application's own topics is
+    # not denied.
     others = [
         name
         for name in settings.topics
@@ -74,17 +85,19 @@ def _path(settings: MessagesSettings, action: str, key: str, topics: Sequence[st
 
 
 def _contexts(domain: str, topic: str) -> list[str]:
-    """What the libraries send as associated data of a topic: `DOMAIN/TOPIC` in base64.
+    """Return the associated data, or globs for it, that the libraries send for a topic or pattern.
 
-    That writes three bytes as four characters, so a pattern may end within one: it then stands for
-    each that can be.
+    The data is `DOMAIN/TOPIC` in base64, which encodes three bytes as four characters. A pattern's
+    prefix may therefore end within a character, and then needs a glob for each possible one.
     """
     text = f"{domain}/{topic.removesuffix('*')}".encode()
     if not topic.endswith("*"):
         return [b64encode(text).decode()]
-    beginning = -(-len(text) * 4 // 3)  # characters that the text has a part in
-    nexts = (b"", *(bytes([byte]) for byte in b"-.09AZ_az"))
-    return sorted({f"{b64encode(text + more).decode()[:beginning]}*" for more in nexts})
+    prefix_length = -(-len(text) * 4 // 3)  # base64 characters that depend on the text
+    next_bytes = (b"", *(bytes([byte]) for byte in b"-.09AZ_az"))
+    return sorted(
+        {f"{b64encode(text + suffix).decode()[:prefix_length]}*" for suffix in next_bytes}
+    )
 
 
 def _keys(keys: tuple[str, ...], scheme: str) -> list[str]:
@@ -96,12 +109,19 @@ def _has(pattern: str, name: str) -> bool:
 
 
 def _only(settings: MessagesSettings, topics: Sequence[str]) -> Policy:
-    """:param topics: names, or one pattern."""
+    """Return the KMS policy condition that restricts a statement to the domain and given topics.
+
+    :param topics: topic names, or one pattern.
+    """
     equal: Policy = {f"{CONTEXT}:domain": settings.domain}
-    found = topics[0] if len(topics) == 1 else list(topics)
+    value = topics[0] if len(topics) == 1 else list(topics)
     if not topics[0].endswith("*"):
-        return {"StringEquals": equal | {f"{CONTEXT}:topic": found}}
-    # It leaves out what is declared more closely, as the libraries do.
-    closer = [name for name in settings.topics if name != topics[0] and _has(topics[0], name)]
-    condition = {"StringEquals": equal, "StringLike": {f"{CONTEXT}:topic": found}}
-    return condition | ({"StringNotLike": {f"{CONTEXT}:topic": closer}} if closer else {})
+        return {"StringEquals": equal | {f"{CONTEXT}:topic": value}}
+    # Like the libraries, exclude topics that have a more specific declaration.
+    more_specific = [
+        name for name in settings.topics if name != topics[0] and _has(topics[0], name)
+    ]
+    condition = {"StringEquals": equal, "StringLike": {f"{CONTEXT}:topic": value}}
+    return condition | (
+        {"StringNotLike": {f"{CONTEXT}:topic": more_specific}} if more_specific else {}
+    )

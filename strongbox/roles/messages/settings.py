@@ -1,6 +1,7 @@
 """Settings of message encryption: which topics are encrypted, and who writes and reads them.
 
-What applications get is made of them, so they have the rules of the libraries (docs/messages.md).
+The applications' properties are rendered from these settings, so they follow the libraries'
+validation rules (docs/messages.md).
 """
 
 from __future__ import annotations
@@ -25,7 +26,7 @@ _KEYS = {
     "vault": (re.compile(rf"(?=.{{1,255}}$)({_NAME}+/)+{_NAME}+"), "vault:MOUNT/NAME"),
 }
 _LOOPBACK = {"127.0.0.1", "::1", "localhost"}
-_TEXT = re.compile(r"[!-\[\]-~]*")  # a line of a properties file takes it as it is
+_TEXT = re.compile(r"[!-\[\]-~]*")  # needs no escaping in a properties file
 
 
 def _name(value: str) -> str:
@@ -38,18 +39,18 @@ def key_name(value: str) -> str:
     scheme, _, key_id = value.partition(":")
     if scheme not in _KEYS:
         raise ValueError("a key must begin with age:, aws-kms: or vault:")
-    form, wanted = _KEYS[scheme]
-    if not form.fullmatch(key_id):
-        raise ValueError(f"must be {wanted}")
+    pattern, expected = _KEYS[scheme]
+    if not pattern.fullmatch(key_id):
+        raise ValueError(f"must be {expected}")
     return value
 
 
 def _day(value: str) -> str:
     try:
-        right = not value or str(date.fromisoformat(value)) == value
+        is_valid = not value or str(date.fromisoformat(value)) == value
     except ValueError:
-        right = False
-    if not right:
+        is_valid = False
+    if not is_valid:
         raise ValueError("must be a date such as 2027-03-31")
     return value
 
@@ -61,7 +62,7 @@ def _text(value: str) -> str:
 
 
 def _url(value: str) -> str:
-    """Without TLS only on the same machine, where an agent may listen."""
+    """Accept an https URL, or an http URL for localhost, where an agent may listen."""
     try:
         url = urlsplit(_text(value))
         safe = url.scheme == "https" or (url.scheme == "http" and url.hostname in _LOOPBACK)
@@ -95,7 +96,9 @@ Url = Annotated[str, AfterValidator(_url)]
 
 
 class EncryptedTopic(Settings):
-    """Who writes and reads a topic, by the names that `strongbox client` gives them."""
+    """An encrypted topic's keys, writers and readers. Applications have their `strongbox client`
+    names.
+    """
 
     keys: tuple[Annotated[str, AfterValidator(key_name)], ...] = Field(
         min_length=1,
@@ -188,6 +191,9 @@ class MessagesSettings(RoleSettings):
 
     @model_validator(mode="after")
     def _fits(self) -> Self:
+        """Check topic and mirror names, and that each key and join secret has the settings it
+        needs.
+        """
         full = set(self.topics)
         for name, topic in self.topics.items():
             if not _TOPIC.fullmatch(name):
@@ -218,13 +224,19 @@ class MessagesSettings(RoleSettings):
         return self
 
     def of(self, topic: str) -> EncryptedTopic | None:
-        """The declaration of a topic: its origin's, its own, or that of the longest pattern."""
+        """Return a topic's declaration, by exact name or else by the longest pattern; None without
+        one.
+
+        A mirrored topic has the declaration of its source topic.
+        """
         topic = self.origin(topic)
         names = (topic, *(f"{topic[:end]}*" for end in range(len(topic), 0, -1)))
         return next((self.topics[name] for name in names if name in self.topics), None)
 
     def origin(self, topic: str) -> str:
-        """The topic that this one mirrors, or else itself."""
+        """Return the name of the topic that *topic* mirrors, or *topic* itself if it is not a
+        mirror.
+        """
         return next((name for name, item in self.topics.items() if topic in item.mirrors), topic)
 
     def _missing(self, scheme: str, key_id: str, topic: EncryptedTopic) -> str:

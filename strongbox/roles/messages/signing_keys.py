@@ -1,8 +1,9 @@
-"""Keys with which applications sign what they write: made here, private in their bundles only.
+"""Generates and records the keys with which writers sign their messages.
 
-``writer-NAME.pem`` in a folder of the operator's has the public halves that readers accept, the
-newest first. No secret; committed with the rest of it. The manifest of the ``clients`` CA
-authenticates them: callers sign a key there before `record`, and check what `accepted` returns.
+A private key is stored only in its writer's bundle. ``writer-NAME.pem`` on the operator's machine
+lists the public keys that readers accept, newest first; it holds no secret and is committed. The
+manifest of the ``clients`` CA authenticates these keys: callers sign a key into it before `record`,
+and check what `accepted` returns against it.
 """
 
 from __future__ import annotations
@@ -35,33 +36,33 @@ def new() -> bytes:
 
 
 def record(folder: Path, writer: str, private: bytes) -> None:
-    """Has readers accept a key, beside those that they accept already."""
-    known = load(folder, writer)
-    if missing := _missing(known, writer, private):
+    """Add the public half of a writer's private key to the keys that readers accept."""
+    recorded = load(folder, writer)
+    if missing := _missing(recorded, writer, private):
         folder.mkdir(mode=0o755, exist_ok=True)
         spki = PublicFormat.SubjectPublicKeyInfo
-        data = (item.public_bytes(Encoding.PEM, spki) for item in (*missing, *known))
+        data = (item.public_bytes(Encoding.PEM, spki) for item in (*missing, *recorded))
         files.write(path_of(folder, writer), b"".join(data), 0o644)
 
 
 def key_id(public: str) -> str:
-    """Return the inventory's id of a key that `accepted` returns."""
+    """Return the key inventory's ID for a public key from `accepted`."""
     return short_id("signing", public)
 
 
 def dates(folder: Path, writer: str) -> dict[str, datetime.date]:
-    """Return when each of a writer's keys was created, by `key_id`, as far as it was recorded."""
+    """Return the recorded creation date of each of a writer's keys, by `key_id`."""
     try:
-        found = json.loads(dates_path(folder, writer).read_bytes())
-        return {key: datetime.date.fromisoformat(day) for key, day in found.items()}
+        stored = json.loads(dates_path(folder, writer).read_bytes())
+        return {key: datetime.date.fromisoformat(day) for key, day in stored.items()}
     except (OSError, ValueError, TypeError, AttributeError):
         return {}  # the keys are then of unknown age
 
 
 def record_date(folder: Path, writer: str, private: bytes, day: datetime.date) -> None:
-    """Record the date of a key that `new` has just returned."""
-    known = {**dates(folder, writer), key_id(public_key(writer, private)): day}
-    text = json.dumps(known, indent=1, default=str)
+    """Record the creation date of a newly generated signing key."""
+    all_dates = {**dates(folder, writer), key_id(public_key(writer, private)): day}
+    text = json.dumps(all_dates, indent=1, default=str)
     files.write(dates_path(folder, writer), f"{text}\n".encode(), 0o644)
 
 
@@ -74,22 +75,22 @@ def is_recorded(folder: Path, writer: str, private: bytes) -> bool:
 
 
 def accepted(folder: Path, writer: str, coming: bytes | None = None) -> list[str]:
-    """The public keys on record, as they stand in ``strongbox.writers``.
+    """Return a writer's recorded public keys, newest first, in the format of ``strongbox.writers``.
 
-    :param coming: a private key; they are told as they will be once that is on record.
+    :param coming: a private key that is about to be recorded. Its public key is included.
     """
-    known = load(folder, writer)
-    missing = () if coming is None else _missing(known, writer, coming)
-    return [as_text(key) for key in (*missing, *known)]
+    recorded = load(folder, writer)
+    missing = () if coming is None else _missing(recorded, writer, coming)
+    return [as_text(key) for key in (*missing, *recorded)]
 
 
 def public_key(writer: str, private: bytes) -> str:
-    """Return the public half of a private signing key, as `accepted` does."""
+    """Return the public half of a private signing key, in the format of ``strongbox.writers``."""
     return as_text(_missing((), writer, private)[0])
 
 
 def _missing(known: _Keys, writer: str, private: bytes) -> _Keys:
-    """Its public half, unless that is among them."""
+    """Return a list with the public half of a private key, or an empty list if *known* has it."""
     try:
         key = load_pem_private_key(decode(private).encode(), None)
     except (ValueError, TypeError):

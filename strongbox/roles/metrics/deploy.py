@@ -1,4 +1,6 @@
-"""Each host shows its metrics to Prometheus, or none."""
+"""Installs, configures and starts node_exporter on a host, or removes it if metrics are
+disabled.
+"""
 
 from __future__ import annotations
 
@@ -14,9 +16,11 @@ from strongbox.roles.metrics.operations import (
 
 
 def install(node: MetricsHost | None, root: str) -> None:
-    """Called before anything runs that would be measured.
+    """Install and configure node_exporter, or remove its configuration if *node* is None.
 
-    :param root: folder of the host's service.
+    Call this before the monitored service starts.
+
+    :param root: the directory of the host's service.
     """
     if node:
         install_exporter(node)
@@ -44,6 +48,6 @@ def configure(node: MetricsHost | None, root: str) -> None:
 
 
 def show(node: MetricsHost | None) -> None:
-    """Called when the host has its certificate."""
+    """Start node_exporter if metrics are enabled. Call this once the host has its certificate."""
     if node:
         exporter_runs(name="Metrics: start node_exporter", node=node)

@@ -1,5 +1,6 @@
-"""What lies on a host that shows its metrics: node_exporter as a unit of ours, and what it is told
-by others. Pure."""
+"""Renders node_exporter's systemd units, its configuration and the certificate metrics script.
+Pure.
+"""
 
 from __future__ import annotations
 
@@ -15,7 +16,7 @@ from strongbox.roles.metrics.settings import MetricsSettings
 
 PACKAGES = (Need.EXPORTER, Need.BUS)
 PROGRAM = "/usr/bin/prometheus-node-exporter"
-#: The package's own.
+#: The unit that the distribution's package ships.
 PLAINTEXT_UNIT = "prometheus-node-exporter.service"
 UNIT = "host-metrics"
 LOOK = "/usr/local/lib/strongbox-certificates.py"
@@ -36,11 +37,13 @@ _TEMPLATES = templates(Path(__file__).parent / "templates")
 
 @dataclass(frozen=True)
 class MetricsHost:
-    """
-    :param service: the host's service, whose group the exporter has.
-    :param root: its folder, on an encrypted volume if there is one.
-    :param mounts: mount points without which nothing is shown.
-    :param renew_fraction: a certificate is due once less than this part of its lifetime is left.
+    """One host's node_exporter configuration.
+
+    :param service: the host's service, in whose group the exporter runs.
+    :param root: the service's directory, on an encrypted volume if there is one.
+    :param mounts: the mount points without which no metrics are served.
+    :param renew_fraction: a certificate is due for renewal once less than this fraction of its
+        lifetime is left.
     """
 
     port: int
@@ -52,7 +55,7 @@ class MetricsHost:
 
     @property
     def archive(self) -> Archive | None:
-        """Has the exporter, in place of a package."""
+        """The node_exporter release archive to install instead of a package, if one is declared."""
         return exporter(self.settings)
 
     @property
@@ -65,25 +68,28 @@ class MetricsHost:
 
     @property
     def store(self) -> str:
-        """Base of the exporter's key store."""
+        """The path of the exporter's keystore, without a suffix."""
         return f"{folders(self.root)[0]}/exporter"
 
     @property
     def told(self) -> str:
-        """Folder of what the exporter passes on."""
+        """The directory whose metrics node_exporter's textfile collector serves."""
         return folders(self.root)[1]
 
 
 def exporter(settings: MetricsSettings) -> Archive | None:
-    """
-    :raises ArchiveError: when it or its digest cannot be found.
+    """Return the node_exporter archive that the settings declare, or None.
+
+    :raises ArchiveError: if the archive or its digest cannot be found.
     """
     source, digest = settings.archive, settings.archive_sha512
     return resolve(source, digest, holds="node_exporter") if source else None
 
 
 def folders(root: str) -> tuple[str, str]:
-    """Of the exporter's key, and of what it passes on, in that of the service."""
+    """Return the exporter's keystore directory and textfile directory, below the
+    service's *root*.
+    """
     return f"{root}/exporter", f"{root}/metrics"
 
 
@@ -96,7 +102,7 @@ def directories(host: MetricsHost) -> list[ManagedDirectory]:
 
 
 def command(host: MetricsHost) -> str:
-    """Returns the shell command that runs node_exporter. Further options can be appended."""
+    """Return the shell command that runs node_exporter. Further options can be appended."""
     collectors = ("cpu", "diskstats", "filesystem", "loadavg", "meminfo", "netdev", "time")
     return " ".join((
         # Before version 1.5, as in Ubuntu 22.04, the option has another name.
@@ -110,14 +116,18 @@ def command(host: MetricsHost) -> str:
 
 
 def wanted(host: MetricsHost) -> list[ManagedFile]:
-    words = {**vars(host), "store": host.store, "told": host.told}
-    words |= {"command": command(host), "visible": folders(host.root), "look": LOOK}
-    look = (Path(__file__).parent / "host/certificates.py").read_bytes()
+    template_vars = {**vars(host), "store": host.store, "told": host.told}
+    template_vars |= {"command": command(host), "visible": folders(host.root), "look": LOOK}
+    script = (Path(__file__).parent / "host/certificates.py").read_bytes()
     return [
-        ManagedFile(LOOK, look, "root", "root", "644"),
+        ManagedFile(LOOK, script, "root", "root", "644"),
         *(
             ManagedFile(
-                path, _TEMPLATES.get_template(name).render(words).encode(), "root", "root", "644"
+                path,
+                _TEMPLATES.get_template(name).render(template_vars).encode(),
+                "root",
+                "root",
+                "644",
             )
             for name, path in _PATHS.items()
         ),

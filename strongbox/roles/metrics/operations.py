@@ -1,4 +1,4 @@
-"""Installs the exporter, and has it run as declared."""
+"""The pyinfra operations that install, start and remove node_exporter."""
 
 from __future__ import annotations
 
@@ -29,7 +29,7 @@ _LISTENS = "grep -qsi ':{port:04X} 0*:0000 0A ' /proc/net/tcp /proc/net/tcp6"
 
 
 def refuse_taken_port(node: MetricsHost) -> None:
-    """Called while the run is planned."""
+    """Refuse the run, during planning, if another process listens on metrics_port."""
     if known(recall(question(node)), "the state of metrics_port").taken:
         raise refuse(
             f"metrics_port: another process listens on {node.port} (see `ss -ltnp 'sport = "
@@ -39,10 +39,9 @@ def refuse_taken_port(node: MetricsHost) -> None:
 
 @operation()
 def exporter_installed(packages: Sequence[str] = PACKAGES) -> Commands:
-    """
-    Installs node_exporter without its unit, which would start in plaintext at once.
+    """Install node_exporter with its packaged unit masked, which would otherwise start without TLS.
 
-    + packages: it, and what it needs
+    + packages: node_exporter and its dependencies
     """
     packages, _ = settled(base_question(packages, ()), "installed packages", any)
     if not packages:
@@ -55,10 +54,9 @@ def exporter_installed(packages: Sequence[str] = PACKAGES) -> Commands:
 
 @operation()
 def exporter_runs(node: MetricsHost) -> Commands:
-    """
-    Has the exporter run as its unit says, now and whenever the service does.
+    """Enable node_exporter, and restart it unless it is running with its current unit file.
 
-    + node: names the port
+    + node: the host's metrics configuration, for the port
     """
     state = settled(question(node), "the state of node_exporter", lambda seen: not _is_right(seen))
     if _is_right(state):
@@ -74,21 +72,20 @@ def _is_right(seen: Exporter) -> bool:
 
 
 def question(node: MetricsHost) -> Question[Exporter]:
-    """Whether the exporter runs as declared, and whether its port is free."""
-    file, nothing = f"/etc/systemd/system/{UNIT}.service", Exporter(False, False, taken=False)
-    return readings.question(exporter, UNIT, file, node.port, blank=nothing)
+    """Return the probe of whether node_exporter runs as declared and whether its port is free."""
+    file, not_installed = f"/etc/systemd/system/{UNIT}.service", Exporter(False, False, taken=False)
+    return readings.question(exporter, UNIT, file, node.port, blank=not_installed)
 
 
 @operation()
 def exporter_absent(folders: Sequence[str]) -> Commands:
-    """
-    Removes what earlier runs have written; the package stays, masked.
+    """Stop node_exporter and remove its units and files. The package stays, with its unit masked.
 
-    + folders: of its key, and of what it passed on
+    + folders: its keystore directory and textfile directory
     """
     paths = [*PATHS, *folders]
-    seen = observed(paths)  # and of others
-    if all(seen[path].kind is Kind.ABSENT for path in paths):
+    states = observed(paths)  # may include other paths
+    if all(states[path].kind is Kind.ABSENT for path in paths):
         host.noop("metrics are disabled")
         return
     changing("stop node_exporter and remove its configuration")

@@ -1,4 +1,4 @@
-"""What metrics add to a host."""
+"""Adds node_exporter to a host: its files, keystore, port, probes and certificate check."""
 
 from __future__ import annotations
 
@@ -38,7 +38,9 @@ class Metrics(Part):
 
     @cached_property
     def host(self) -> MetricsHost | None:
-        """None on a host that shows none: what is left of them goes."""
+        """The host's node_exporter configuration, or None if metrics are disabled and must be
+        removed.
+        """
         node = self.here.node
         if node.metrics.port is None:
             return None
@@ -53,7 +55,9 @@ class Metrics(Part):
         )
 
     def install_exporter(self) -> None:
-        """Install the program ahead of `install`, so that a new host can be tested with it."""
+        """Install node_exporter ahead of `install`, so that the self-test of a new host
+        can use it.
+        """
         if self.host:
             deploy.install_exporter(self.host)
             self._has_exporter = True
@@ -72,7 +76,9 @@ class Metrics(Part):
             once("node_exporter has host SANs", partial(logger.warning, warning))
 
     def _host_sans(self) -> list[str]:
-        """The host's names and addresses in the certificate that node_exporter has now."""
+        """Return the host's names and addresses that are SANs of node_exporter's current
+        certificate.
+        """
         assert self.host is not None
         current = found(self.here.certificates).stores[self.host.store].leaf
         common = self.here.node.common
@@ -105,7 +111,7 @@ class Metrics(Part):
     def obstacles(self) -> Iterable[Callable[[], object]]:
         if self.host is None:
             return ()
-        # Its packages are installed apart from the others, with a unit masked before.
+        # These packages are installed separately from the others, after a unit is masked.
         return (
             partial(refuse_unknown_packages, self.host.packages),
             partial(refuse_taken_port, self.host),
@@ -116,8 +122,8 @@ class Metrics(Part):
         if self.host is None:
             return {}
         common = self.here.node.common
-        keeps = not self.host.settings.drop_host_sans
-        spec = leaf.exporter(common.cluster, common.hostname, common.addresses, keeps)
+        keep_host_sans = not self.host.settings.drop_host_sans
+        spec = leaf.exporter(common.cluster, common.hostname, common.addresses, keep_host_sans)
         return {self.host.store: Store(spec, pem=True)}
 
     @property
@@ -133,6 +139,9 @@ class Metrics(Part):
         return (RoleClaim(IDENTITY, self._impersonates, "no SAN names the host"),)
 
     def _impersonates(self) -> list[str]:
+        """Return a finding if node_exporter's certificate could be used to impersonate the host's
+        service.
+        """
         assert self.host is not None
         if found(self.here.certificates).stores[self.host.store].leaf is None:
             raise CouldNotLook(

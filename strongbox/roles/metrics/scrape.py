@@ -1,4 +1,4 @@
-"""What Prometheus and Grafana need to show a cluster, but for identities. Pure."""
+"""Renders a cluster's Prometheus configuration and Grafana dashboard, without credentials. Pure."""
 
 from __future__ import annotations
 
@@ -17,9 +17,11 @@ _WIDTH, _HEIGHT = 8, 7  # of a panel, on Grafana's 24 columns
 
 
 def files(cluster: str, hosts: Mapping[str, str], place: str) -> dict[str, bytes]:
-    """
-    :param hosts: the service of each, by ``host:port``.
-    :param place: folder on Prometheus' machine.
+    """Return the Prometheus configuration, targets, alert rules and Grafana dashboard, by file
+    name.
+
+    :param hosts: ``host:port`` -> the host's service.
+    :param place: the directory for these files on the Prometheus server.
     """
     targets = [
         {"targets": [target], "labels": {"cluster": cluster, "service": service}}
@@ -40,7 +42,7 @@ def _json(data: object) -> bytes:
 
 
 def dashboard() -> dict[str, Any]:
-    """For any cluster: its viewer chooses one."""
+    """Return a Grafana dashboard that works for any cluster, which the viewer selects."""
     panels = yaml.safe_load((_HERE / "dashboard.yaml").read_text())
     source = {"type": "prometheus", "uid": "${source}"}
     return {

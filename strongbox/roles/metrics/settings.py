@@ -1,4 +1,4 @@
-"""Settings of what hosts tell Prometheus."""
+"""Settings of the metrics that hosts serve to Prometheus."""
 
 from __future__ import annotations
 

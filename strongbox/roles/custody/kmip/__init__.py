@@ -1,0 +1,1 @@
+"""Custody ``kmip``: wraps volume keys with a key manager that speaks KMIP."""

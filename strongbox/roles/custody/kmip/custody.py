@@ -1,9 +1,12 @@
-"""Custody ``kmip``: keys are wrapped under an AES key that never leaves the platform.
+"""Custody ``kmip``: wraps keys under an AES key that never leaves the KMIP server.
 
-A wrapped key is a random key that the platform encrypted, and under that one the key itself with
-its context (AES-256-GCM): not every platform takes a context. The platform's part has no padding,
-as its refusals of a wrong one would, answer by answer, decrypt for whoever can change a disk. Runs
-on hosts too: it imports the standard library, cryptography, and what lies beside it.
+Not every server supports associated data, so there are two layers. The server encrypts a random
+inner key, which encrypts the real key locally with AES-256-GCM, bound to its context. The server's
+layer has no padding, because its padding errors would be a decryption oracle for anyone who can
+modify a disk.
+
+Hosts run this module too, so it imports only the standard library, cryptography and the modules
+that are shipped with it.
 """
 
 from __future__ import annotations
@@ -49,7 +52,7 @@ _NOT_OURS = (
     "operation: compare its permissions with `strongbox custody policy -i INVENTORY`"
 )
 _NO_CBC = "the KMIP server does not support AES-CBC without padding: ask its vendor"
-#: Result Reason -> what it means.
+#: KMIP Result Reason -> explanation.
 _REASONS = {
     0x03: "the KMIP server has no user for custody_kmip_certificate: register it there",
     0x05: "the KMIP server does not support this operation: KMIP 1.2 or later is required",
@@ -64,32 +67,35 @@ def tls(
     private_key: str,
     where: str = "custody_kmip_certificate and custody_kmip_private_key",
 ) -> ssl.SSLContext:
-    """With the certificate of who asks, for `KmipCustody`.
+    """Return a mutual TLS context with the KMIP client certificate, for `KmipCustody`.
 
-    :param ca: as the next two, in PEM.
-    :param where: the latter two come from, for messages.
+    :param ca: the server's CA certificates. Like *certificate* and *private_key*, PEM text.
+    :param where: the source of the certificate and private key, for error messages.
     """
     context = checks.trusting(ca, "custody_kmip_ca_file")
     try:
-        found = x509.load_pem_x509_certificate(certificate.encode())
+        parsed = x509.load_pem_x509_certificate(certificate.encode())
     except ValueError:
         raise CustodyError(
             f"{where}: no PEM certificate found: it must hold the KMIP client certificate"
         ) from None
-    # Hosts have versions of cryptography that know only one of the two.
-    end = getattr(found, "not_valid_after_utc", None) or found.not_valid_after.replace(
+    # Depending on its version, cryptography on a host supports only one of these attributes.
+    expiry = getattr(parsed, "not_valid_after_utc", None) or parsed.not_valid_after.replace(
         tzinfo=datetime.timezone.utc
     )
-    if end < datetime.datetime.now(datetime.timezone.utc):
+    if expiry < datetime.datetime.now(datetime.timezone.utc):
         raise CustodyError(
-            f"{where}: the certificate expired on {end:%Y-%m-%d}: get a new one from the KMIP "
+            f"{where}: the certificate expired on {expiry:%Y-%m-%d}: get a new one from the KMIP "
             "server's administrator"
         )
     try:
-        with in_memory(certificate.encode()) as own, in_memory(private_key.encode()) as key:
-            # Without a password OpenSSL would ask the terminal for one.
-            context.load_cert_chain(own, key, password="")
-    except OSError:  # of which ssl.SSLError is one
+        with (
+            in_memory(certificate.encode()) as certificate_path,
+            in_memory(private_key.encode()) as key_path,
+        ):
+            # Without a password argument, OpenSSL would prompt on the terminal.
+            context.load_cert_chain(certificate_path, key_path, password="")
+    except OSError:  # includes ssl.SSLError
         raise CustodyError(
             f"{where}: the private key is missing, is not unencrypted PEM, or does not match the "
             "certificate: supply the KMIP client certificate's own key, in PEM and without a "
@@ -99,10 +105,11 @@ def tls(
 
 
 class KmipCustody(Custody):
-    """
-    :param servers: of the platform, each HOST or HOST:PORT; all have the same keys.
-    :param key: unique id or name of the one that wraps.
-    :param context: see `tls`; made when a key is needed first.
+    """Wraps and unwraps keys with an AES key on a KMIP server.
+
+    :param servers: HOST or HOST:PORT of each server. All must hold the same keys.
+    :param key: the unique ID or name of the wrapping key.
+    :param context: creates the TLS context (see `tls`). It is called when a key is first needed.
     """
 
     def __init__(
@@ -135,8 +142,8 @@ class KmipCustody(Custody):
         wrapped = self._crypt(Operation.ENCRYPT, key_id, iv, inner, context)
         head = bytes([_FORMAT]) + iv + wrapped + secrets.token_bytes(_NONCE)
         sealed = AESGCM(inner).encrypt(head[-_NONCE:], key, _associated(head, context))
-        named = key_id if key_id == self._key else f"{self._key}={key_id}"
-        return WrappedKey(SCHEME, named, base64.b64encode(head + sealed).decode())
+        key_label = key_id if key_id == self._key else f"{self._key}={key_id}"
+        return WrappedKey(SCHEME, key_label, base64.b64encode(head + sealed).decode())
 
     def unwrap(self, wrapped: WrappedKey, context: KeyContext) -> bytes:
         checks.scheme(wrapped, SCHEME, context)
@@ -145,9 +152,9 @@ class KmipCustody(Custody):
             raise checks.damaged(context)
         head, sealed = blob[:_HEAD], blob[_HEAD:]
         iv, inner = head[1 : 1 + _IV], head[1 + _IV : -_NONCE]
-        opened = self._crypt(Operation.DECRYPT, key_id, iv, inner, context)
+        inner_key = self._crypt(Operation.DECRYPT, key_id, iv, inner, context)
         try:
-            key = AESGCM(opened).decrypt(head[-_NONCE:], sealed, _associated(head, context))
+            key = AESGCM(inner_key).decrypt(head[-_NONCE:], sealed, _associated(head, context))
         except InvalidTag:
             raise CustodyError(
                 f"the wrapped key does not belong to the {context}, or is damaged: check that the "
@@ -157,18 +164,18 @@ class KmipCustody(Custody):
         return checks.key(key, context)
 
     def try_out(self, context: KeyContext) -> None:
-        """Finds out whether keys for that context can be unwrapped, without one.
+        """Test whether keys for a context could be unwrapped, without needing a wrapped key.
 
-        :raises CustodyError: when they cannot.
+        :raises CustodyError: if they could not.
         """
-        # Without padding the platform decrypts whatever has the length.
+        # Without padding, the server decrypts any data of the right length.
         key_id, iv, inner = self._id(self._key, context), bytes(_IV), bytes(_INNER)
         self._crypt(Operation.DECRYPT, key_id, iv, inner, context)
 
     def key_date(self) -> datetime.date:
         """Return the day (UTC) on which the wrapping key was created.
 
-        :raises CustodyError:
+        :raises CustodyError: if the KMIP server does not report it.
         """
         context = KeyContext("any cluster", "any host", "any", "volume")  # only for messages
         key_id = self._id(self._key, context)
@@ -179,50 +186,62 @@ class KmipCustody(Custody):
     def _crypt(
         self, operation: Operation, key_id: str, iv: bytes, inner: bytes, context: KeyContext
     ) -> bytes:
+        """Have the KMIP server encrypt or decrypt the inner key."""
         with self._asking(operation.name.title(), key_id, context):
-            done = self._client.crypt(operation, key_id, iv, inner)
-            if len(done) != _INNER or done == inner:
+            result = self._client.crypt(operation, key_id, iv, inner)
+            if len(result) != _INNER or result == inner:
                 raise wire.KmipError(_NO_CBC)
-            return done
+            return result
 
     def is_current(self, wrapped: WrappedKey) -> bool:
         named = set(wrapped.key_id.split("="))
-        # A platform that rotates a key gives its name to the new one.
+        # A server that rotates a key moves its name to the new key.
         return wrapped.scheme == SCHEME and self._key in named and not named & {*self._old_keys}
 
     def describe(self) -> str:
         return f"kmip: whoever may decrypt with key {self._key} of {', '.join(self._servers)}"
 
     def _known(self, wrapped: WrappedKey, context: KeyContext) -> str:
-        """Unique id of the platform's key that it was wrapped under."""
-        known = [key for key in (self._key, *self._old_keys) if key]
+        """Return the unique ID of the KMIP key that wrapped a key; raise unless the settings list
+        it.
+        """
+        configured = [key for key in (self._key, *self._old_keys) if key]
         key_id = wrapped.key_id.rpartition("=")[2]
-        if key_id in known or any(self._id(key, context) == key_id for key in known):
+        if key_id in configured or any(self._id(key, context) == key_id for key in configured):
             return key_id
         raise checks.other_key(context, f"KMIP key {key_id}", "custody_kmip_key", self._key)
 
     def _id(self, key: str, context: KeyContext) -> str:
-        """The unique id of a key given by that or by its name."""
+        """Return the unique ID of a KMIP key, given its ID or its name."""
         with self._lock:
             if key not in self._ids:
                 with self._asking("Locate", key, context):
-                    found = {item for item in self._client.locate(key) if wire.KEY.fullmatch(item)}
-                    # A name could be made up to look like another key's id.
+                    matches = {
+                        located
+                        for located in self._client.locate(key)
+                        if wire.KEY.fullmatch(located)
+                    }
+                    # Look it up as an ID too: a key could be named after another key's ID.
                     with suppress(wire.KmipRefusal):
-                        found.add(self._client.attributes(key).unique_id)
-                if not found:
+                        matches.add(self._client.attributes(key).unique_id)
+                if not matches:
                     raise CustodyError(f"KMIP key {key} for the {context}: {_NOT_OURS}")
-                if len(found) > 1:
+                if len(matches) > 1:
                     raise CustodyError(
                         f"several KMIP keys are named {key}: replace the name in custody_kmip_key "
                         "or custody_kmip_old_keys with the unique id of the right one "
-                        f"({', '.join(sorted(found))})"
+                        f"({', '.join(sorted(matches))})"
                     )
-                self._ids[key] = found.pop()
+                self._ids[key] = matches.pop()
             return self._ids[key]
 
     def _check_fit(self, key_id: str, context: KeyContext) -> None:
-        """Before anything is wrapped: a platform may encrypt with a key that decrypts nothing."""
+        """Raise `CustodyError` unless the KMIP key is an active AES-256 key that encrypts and
+        decrypts.
+
+        Called before wrapping, because a server may encrypt with a key that it will not decrypt
+        with.
+        """
         with self._lock:
             if key_id in self._fit:
                 return
@@ -234,21 +253,22 @@ class KmipCustody(Custody):
 
     @contextmanager
     def _asking(self, action: str, key: str, context: KeyContext) -> Iterator[None]:
-        what = f"{action} with KMIP key {key} for the {context}"
+        """Re-raise KMIP client errors as `CustodyError`, naming the action and the key."""
+        subject = f"{action} with KMIP key {key} for the {context}"
         try:
             yield
         except wire.Away as error:
             raise CustodyAway(
-                f"{what}: {error}: check the network and custody_kmip_servers, then run it again"
+                f"{subject}: {error}: check the network and custody_kmip_servers, then run it again"
             ) from None
         except wire.KmipRefusal as error:
             usage = _DECRYPT if action == "Decrypt" else _ENCRYPT | _DECRYPT
-            raise CustodyError(f"{what}: {self._why(error, key, usage)}") from None
+            raise CustodyError(f"{subject}: {self._why(error, key, usage)}") from None
         except wire.KmipError as error:
-            raise CustodyError(f"{what}: {error}") from None
+            raise CustodyError(f"{subject}: {error}") from None
 
     def _why(self, error: wire.KmipRefusal, key: str, usage: int) -> str:
-        # What a platform says of a key that it refuses differs; the key's state does not.
+        # Servers give different reasons for an unusable key, but all report its state alike.
         with suppress(wire.KmipError):
             if problem := _unfit(self._client.attributes(key), usage):
                 return f"the key {problem}"
@@ -258,10 +278,13 @@ class KmipCustody(Custody):
 
 
 def at_boot(settings: Mapping[str, Any], identity: str) -> KmipCustody:
-    """For a host that unwraps its own keys; *identity* has its certificate and private key."""
+    """Create the KMIP custody with which a host unwraps its own keys at boot.
+
+    :param identity: the path of the file with the host's client certificate and private key.
+    """
     key, *old_keys = settings["keys"]
-    known_by = checks.text(identity, "identity")
-    context = tls(settings["ca"], known_by, known_by, f"identity {identity}")
+    credential = checks.text(identity, "identity")
+    context = tls(settings["ca"], credential, credential, f"identity {identity}")
     return KmipCustody(settings["servers"], key, old_keys, lambda: context)
 
 
@@ -270,7 +293,7 @@ def _associated(head: bytes, context: KeyContext) -> bytes:
 
 
 def _unfit(found: Attributes, usage: int) -> str:
-    """What keeps a key from such use, and what to do; empty if nothing does."""
+    """Return why a KMIP key is unfit for *usage* and how to fix that, or "" if it is usable."""
     if found.state in _DESTROYED:
         return (
             "is destroyed: volumes whose keys it wrapped can be opened only with a printed "

@@ -1,4 +1,4 @@
-"""Settings of custody ``kmip``, and what an administrator of the platform prepares for it."""
+"""Settings of custody ``kmip``, and setup instructions for the KMIP server's administrator."""
 
 from __future__ import annotations
 
@@ -28,9 +28,11 @@ Create the following on the KMIP server (the terms are CipherTrust Manager's):
 
 
 class Kmip(Custodian):
+    """Settings of custody ``kmip``: the servers, the keys and the operator's client certificate."""
+
     KIND: ClassVar[str] = "kmip"
     SCHEME: ClassVar[str] = "kmip"
-    # With a key `_kmip_fits` asks for the rest.
+    # Once a key is set, `_kmip_fits` requires the other settings.
     NEEDS: ClassVar[Mapping[str, str]] = {"kmip_key": "is required with custody_kind = 'kmip'"}
     KEEP: ClassVar[tuple[str, ...]] = ("kmip_old_keys",)
 
@@ -104,15 +106,15 @@ class Kmip(Custodian):
         )
 
     def permissions(self, cluster: str, hosts: Sequence[str]) -> str:
-        operators, machines = f"strongbox-{cluster}-operators", f"strongbox-{cluster}-hosts"
-        groups = [operators, machines] if hosts else [operators]
-        users = "".join(f"\n   - {host}: in {machines}" for host in hosts)
-        rights = dict.fromkeys(("ReadKey", "UseKey", "DecryptWithKey"), groups)
+        operators, host_group = f"strongbox-{cluster}-operators", f"strongbox-{cluster}-hosts"
+        groups = [operators, host_group] if hosts else [operators]
+        users = "".join(f"\n   - {host}: in {host_group}" for host in hosts)
+        grants = dict.fromkeys(("ReadKey", "UseKey", "DecryptWithKey"), groups)
         return _PREPARE.format(
             key=self.kmip_key,
             groups=" and ".join(groups),
             users=f"\n   - one for each operator: in {operators}{users}",
-            rights=json.dumps(rights | {"EncryptWithKey": [operators]}, indent=2),
+            rights=json.dumps(grants | {"EncryptWithKey": [operators]}, indent=2),
         )
 
     def _tls(self) -> ssl.SSLContext:

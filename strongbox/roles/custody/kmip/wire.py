@@ -1,7 +1,7 @@
-"""A KMIP client that encrypts and decrypts with a key of the platform; standard library alone.
+"""A KMIP client that encrypts and decrypts with a key on the server. Standard library only.
 
-It speaks KMIP 1.4, 1.2 or 2.0, whichever the platform takes. Messages are TTLV: tag, type, length
-and value of each item, padded to 8 bytes. Nothing in an answer is believed before it is checked.
+It speaks KMIP 1.4, 1.2 or 2.0, whichever the server accepts. Messages are TTLV: the tag, type,
+length and value of each item, padded to 8 bytes. Every response is validated before it is used.
 """
 
 from __future__ import annotations
@@ -19,27 +19,33 @@ from enum import IntEnum
 from typing import TypeVar
 
 PORT = 5696
-#: Unique ids and names of keys that can be shown and kept, as ``NAME=ID`` too.
+#: Key IDs and names that are safe to print and to store, also in the form ``NAME=ID``.
 KEY = re.compile(r"[^=\x00-\x1f\x7f]{1,255}")
 VERSIONS = ((1, 4), (1, 2), (2, 0))
-LONGEST = 256 * 1024  # bytes of an answer
+LONGEST = 256 * 1024  # bytes in a response
 _DEEPEST = 16
-_SECONDS = 10.0  # for one server, from the connection to the end of its answer
+_SECONDS = 10.0  # timeout per server, from connecting to the end of the response
 _SERVER = re.compile(
     r"(?:\[([0-9a-fA-F:]+)\]|([\w-]{1,63}(?:\.[\w-]{1,63})*))(?::([0-9]{1,5}))?", re.ASCII
 )
 
 
 class KmipError(Exception):
-    """What a server did, to be read after its name; never what it wrote."""
+    """A KMIP request failed.
+
+    The message is worded to follow the server's name, and never quotes the server's own text.
+    """
 
 
 class Away(KmipError):
-    """No server could be asked: trying later may help."""
+    """A KMIP server is unreachable or temporarily unavailable; retrying later may help."""
 
 
 class KmipRefusal(KmipError):
-    """:param reason: KMIP's Result Reason."""
+    """The KMIP server refused a request.
+
+    :param reason: the KMIP Result Reason code.
+    """
 
     def __init__(self, reason: int) -> None:
         super().__init__(f"refuses the request (KMIP reason {reason:#x})")
@@ -47,7 +53,7 @@ class KmipRefusal(KmipError):
 
 
 class ItemType(IntEnum):
-    """Those that are used here. What has another one is read as bytes."""
+    """The TTLV item types that this client uses. Items of other types are decoded as bytes."""
 
     STRUCTURE = 1
     INTEGER = 2
@@ -109,7 +115,7 @@ class Operation(IntEnum):
 
 
 _AES, _CBC, _UNPADDED = 3, 1, 1
-_TOO_SLOW = TimeoutError, socket.timeout  # before Python 3.10 the second is another
+_TOO_SLOW = TimeoutError, socket.timeout  # distinct classes before Python 3.10
 _SUCCESS = 0
 _GENERAL_FAILURE = 0x100
 #: Internal Server Error, Server Limit Exceeded, Protection Storage Unavailable.
@@ -120,6 +126,8 @@ _OTHER_VERSION = {0x04, 0x3F}
 
 @dataclass(frozen=True)
 class Item:
+    """One tag, type and value of a KMIP message."""
+
     tag: int
     kind: int
     value: Items | int | str | bytes
@@ -130,7 +138,7 @@ Items = tuple[Item, ...]
 
 @dataclass(frozen=True)
 class Attributes:
-    """Of an object on the platform, as KMIP numbers them; 0 for what the platform did not say."""
+    """The attributes of a key on a KMIP server, as KMIP's numeric codes; 0 if not reported."""
 
     unique_id: str
     object_type: int = 0
@@ -140,7 +148,7 @@ class Attributes:
     state: int = 0
 
 
-#: Those of `Attributes`, in its order.
+#: The tags of the numeric fields of `Attributes`, in field order.
 _ATTRIBUTES = (
     Tag.OBJECT_TYPE, Tag.CRYPTOGRAPHIC_ALGORITHM, Tag.CRYPTOGRAPHIC_LENGTH,
     Tag.CRYPTOGRAPHIC_USAGE_MASK, Tag.STATE,
@@ -158,7 +166,7 @@ def encode(item: Item) -> bytes:
 
 
 def decode(data: bytes) -> Item:
-    """:raises KmipError: for anything but one whole item."""
+    """Decode a TTLV message; raise `KmipError` unless it is exactly one complete item."""
     items = _items(memoryview(data), 0)
     if len(items) != 1:
         raise _broken("has more than one message")
@@ -166,7 +174,7 @@ def decode(data: bytes) -> Item:
 
 
 def _items(data: memoryview, depth: int) -> Items:
-    found = []
+    items = []
     while data:
         if len(data) < _HEAD.size:
             raise _broken("ends in the middle of an item")
@@ -176,11 +184,11 @@ def _items(data: memoryview, depth: int) -> Items:
             raise _broken("has an item that is longer than the message")
         try:
             kind = head & 0xFF
-            found.append(Item(head >> 8, kind, _value(kind, data[_HEAD.size : end], depth)))
+            items.append(Item(head >> 8, kind, _value(kind, data[_HEAD.size : end], depth)))
         except (ValueError, struct.error):
             raise _broken("has an item that does not match its type") from None
         data = data[end + -length % 8 :]
-    return tuple(found)
+    return tuple(items)
 
 
 def _value(kind: int, data: memoryview, depth: int) -> Items | int | str | bytes:
@@ -205,10 +213,14 @@ T = TypeVar("T", int, str, bytes, tuple[Item, ...])
 
 
 def _all(items: Iterable[Item], tag: Tag, kind: type[T]) -> list[T]:
+    """Return the values of all items with the given tag and Python type."""
     return [item.value for item in items if item.tag == tag and isinstance(item.value, kind)]
 
 
 def _one(items: Iterable[Item], tag: Tag, kind: type[T]) -> T:
+    """Return the value of the only item with the given tag and Python type, or raise
+    `KmipError`.
+    """
     found = _all(items, tag, kind)
     if len(found) != 1:
         raise _broken(f"has {len(found)} items with tag {tag:x} instead of one")
@@ -232,7 +244,7 @@ def text(tag: int, value: str) -> Item:
 
 
 def server(value: str) -> tuple[str, int]:
-    """Host and port of ``HOST``, ``HOST:PORT`` or ``[IPv6]:PORT``."""
+    """Return the host and port from ``HOST``, ``HOST:PORT`` or ``[IPv6]:PORT``."""
     match = _SERVER.fullmatch(value)
     port = int(match[3] or PORT) if match else 0
     if not match or not 0 < port < 65536:
@@ -241,9 +253,10 @@ def server(value: str) -> tuple[str, int]:
 
 
 class KmipClient:
-    """Asks one server of the platform after the other until one answers.
+    """Sends KMIP requests, trying each server in turn until one responds.
 
-    :param tls: makes the context with our certificate; called once, with the first question.
+    :param tls: creates the TLS context with the client certificate. It is called once, for the
+        first request.
     """
 
     def __init__(
@@ -255,7 +268,7 @@ class KmipClient:
         self._version = VERSIONS[0]
 
     def locate(self, name: str) -> list[str]:
-        """Unique ids of all objects of that name that we may see."""
+        """Return the unique IDs of all objects with the given name that this client may see."""
         value = (text(Tag.NAME_VALUE, name), enumeration(Tag.NAME_TYPE, 1))
         attribute = structure(
             Tag.ATTRIBUTE, text(Tag.ATTRIBUTE_NAME, "Name"), structure(Tag.ATTRIBUTE_VALUE, *value)
@@ -264,30 +277,30 @@ class KmipClient:
         return _all(self.ask(Operation.LOCATE, (attribute, since_2)), Tag.UNIQUE_IDENTIFIER, str)
 
     def attributes(self, key: str) -> Attributes:
-        answer = self.ask(Operation.GET_ATTRIBUTES, (text(Tag.UNIQUE_IDENTIFIER, key),))
+        response = self.ask(Operation.GET_ATTRIBUTES, (text(Tag.UNIQUE_IDENTIFIER, key),))
         named = {
             _one(item, Tag.ATTRIBUTE_NAME, str): _all(item, Tag.ATTRIBUTE_VALUE, int)
-            for item in _all(answer, Tag.ATTRIBUTE, tuple)
+            for item in _all(response, Tag.ATTRIBUTE, tuple)
         }
-        tagged = [item for part in _all(answer, Tag.ATTRIBUTES, tuple) for item in part]
-        found = []
+        tagged = [item for part in _all(response, Tag.ATTRIBUTES, tuple) for item in part]
+        values = []
         for tag in _ATTRIBUTES:
             name = tag.name.replace("_", " ").title()  # in KMIP 1.x
-            found.append([0, *named.get(name, ()), *_all(tagged, tag, int)][-1])
-        return Attributes(_one(answer, Tag.UNIQUE_IDENTIFIER, str), *found)
+            values.append([0, *named.get(name, ()), *_all(tagged, tag, int)][-1])
+        return Attributes(_one(response, Tag.UNIQUE_IDENTIFIER, str), *values)
 
     def created(self, key: str) -> int:
         """Return when a key was created, in seconds since 1970. It may predate this server."""
-        answer = self.ask(Operation.GET_ATTRIBUTES, (text(Tag.UNIQUE_IDENTIFIER, key),))
+        response = self.ask(Operation.GET_ATTRIBUTES, (text(Tag.UNIQUE_IDENTIFIER, key),))
         tags = (Tag.INITIAL_DATE, Tag.ORIGINAL_CREATION_DATE)
         names = {tag.name.replace("_", " ").title() for tag in tags}  # in KMIP 1.x
         values = [
             value
-            for item in _all(answer, Tag.ATTRIBUTE, tuple)
+            for item in _all(response, Tag.ATTRIBUTE, tuple)
             if _one(item, Tag.ATTRIBUTE_NAME, str) in names
             for value in _all(item, Tag.ATTRIBUTE_VALUE, bytes)
         ]
-        for part in _all(answer, Tag.ATTRIBUTES, tuple):
+        for part in _all(response, Tag.ATTRIBUTES, tuple):
             values += [value for tag in tags for value in _all(part, tag, bytes)]
         times = [int.from_bytes(value, "big") for value in values]
         if not times or not 0 < min(times) < 1 << 34:
@@ -295,8 +308,10 @@ class KmipClient:
         return min(times)
 
     def crypt(self, operation: Operation, key: str, iv: bytes, data: bytes) -> bytes:
-        """Encrypts or decrypts with AES-CBC without padding; *data* is of whole blocks."""
-        answer = self.ask(
+        """Have the server encrypt or decrypt with AES-CBC without padding. *data* must be whole
+        blocks.
+        """
+        response = self.ask(
             operation,
             (
                 text(Tag.UNIQUE_IDENTIFIER, key),
@@ -310,17 +325,18 @@ class KmipClient:
                 Item(Tag.IV_COUNTER_NONCE, ItemType.BYTES, iv),
             ),
         )
-        if _one(answer, Tag.UNIQUE_IDENTIFIER, str) != key:
+        if _one(response, Tag.UNIQUE_IDENTIFIER, str) != key:
             raise _broken("refers to another key")
-        return _one(answer, Tag.DATA, bytes)
+        return _one(response, Tag.DATA, bytes)
 
     def ask(self, operation: int, payload: Items) -> Items:
-        """The payload of the answer.
+        """Send a KMIP request to the first server that responds, and return the response payload.
 
-        :param payload: with attributes in both forms, that of KMIP 1.x and that of 2.0.
-        :raises KmipRefusal: when a server does not do it; without a reason, others are asked too.
-        :raises Away: when some server could not be asked.
-        :raises KmipError: when none of them can be used: each one's reason.
+        :param payload: with any attributes in both forms, KMIP 1.x and 2.0.
+        :raises KmipRefusal: if a server refuses. After a refusal without a specific reason, the
+            other servers are tried first.
+        :raises Away: if no server succeeded and at least one was unavailable.
+        :raises KmipError: if no server is usable, with the reason for each.
         """
         if self._context is None:
             self._context = self._tls()
@@ -332,28 +348,28 @@ class KmipClient:
                 if isinstance(error, KmipRefusal) and error.reason != _GENERAL_FAILURE:
                     raise
                 failures["{}:{}".format(*server)] = error
-                # From now on it is asked last: one that hangs costs its time once.
+                # Try this server last from now on, so that one that hangs costs only one timeout.
                 self._servers = tuple(sorted(self._servers, key=lambda item: item == server))
         if refusals := [item for item in failures.values() if isinstance(item, KmipRefusal)]:
             raise refusals[0]
-        away = any(isinstance(item, Away) for item in failures.values())
-        said = "; ".join(f"{server} {failure}" for server, failure in failures.items())
-        raise (Away if away else KmipError)(said)
+        is_unavailable = any(isinstance(item, Away) for item in failures.values())
+        message = "; ".join(f"{server} {failure}" for server, failure in failures.items())
+        raise (Away if is_unavailable else KmipError)(message)
 
     def _settle(self, server: tuple[str, int], operation: int, payload: Items) -> Items:
-        """Asks in the version that was taken last, and in the others while it is not taken."""
+        """Send a request in the last accepted KMIP version, falling back to the other versions."""
         for version in sorted(VERSIONS, key=lambda item: item != self._version):
-            unknown = Tag.ATTRIBUTES if version < (2, 0) else Tag.ATTRIBUTE
-            content = tuple(item for item in payload if item.tag != unknown)
+            unsupported_tag = Tag.ATTRIBUTES if version < (2, 0) else Tag.ATTRIBUTE
+            content = tuple(item for item in payload if item.tag != unsupported_tag)
             try:
-                answer = self._exchange(server, operation, version, content)
+                response = self._exchange(server, operation, version, content)
             except KmipRefusal as error:
                 if error.reason in _OTHER_VERSION:
                     continue
                 self._version = version
                 raise
             self._version = version
-            return answer
+            return response
         versions = " or ".join(f"{major}.{minor}" for major, minor in VERSIONS)
         raise KmipError(
             f"does not accept the request in KMIP {versions}: enable one of these protocol "
@@ -364,18 +380,19 @@ class KmipClient:
         self, server: tuple[str, int], operation: int, version: tuple[int, int], payload: Items
     ) -> Items:
         assert self._context is not None
-        number = secrets.token_bytes(8)
-        request = _request(operation, version, number, payload)
-        end = time.monotonic() + _SECONDS
+        request_id = secrets.token_bytes(8)
+        request = _request(operation, version, request_id, payload)
+        deadline = time.monotonic() + _SECONDS
         try:
             with socket.create_connection(server, _SECONDS) as plain:
-                plain.settimeout(_left(end))
+                plain.settimeout(_left(deadline))
                 with self._context.wrap_socket(plain, server_hostname=server[0]) as connection:
-                    connection.settimeout(_left(end))
-                    # Who refuses our certificate may have closed, with the reason still unread.
+                    connection.settimeout(_left(deadline))
+                    # A server that rejects our certificate may have closed already; its TLS alert
+                    # can still be read.
                     with suppress(ssl.SSLEOFError, ssl.SSLZeroReturnError, ConnectionError):
                         connection.sendall(request)
-                    data = _read(connection, end)
+                    data = _read(connection, deadline)
         except ssl.SSLCertVerificationError as error:
             raise KmipError(
                 f"has a certificate that is not trusted ({error.verify_message}): check "
@@ -393,7 +410,7 @@ class KmipClient:
                 "timed out" if isinstance(error, _TOO_SLOW) else error.strerror or "connection lost"
             )
             raise Away(f"does not answer ({reason})") from None
-        return _answer(decode(data), operation, number)
+        return _answer(decode(data), operation, request_id)
 
 
 def _refusal_of_tls(reason: str) -> str:
@@ -431,8 +448,8 @@ def _request(operation: int, version: tuple[int, int], number: bytes, payload: I
 
 def _read(connection: ssl.SSLSocket, end: float) -> bytes:
     head = _exactly(connection, _HEAD.size, end)
-    what, length = _HEAD.unpack(head)
-    if what != Tag.RESPONSE_MESSAGE << 8 | ItemType.STRUCTURE:
+    tag_and_type, length = _HEAD.unpack(head)
+    if tag_and_type != Tag.RESPONSE_MESSAGE << 8 | ItemType.STRUCTURE:
         raise _broken("is not a response message")
     if length > LONGEST:
         raise _broken(f"is too long ({length} bytes)")
@@ -454,25 +471,27 @@ def _exactly(connection: ssl.SSLSocket, length: int, end: float) -> bytes:
 
 
 def _left(end: float) -> float:
-    left = end - time.monotonic()
-    if left <= 0:
+    remaining = end - time.monotonic()
+    if remaining <= 0:
         raise TimeoutError
-    return left
+    return remaining
 
 
 def _answer(message: Item, operation: int, number: bytes) -> Items:
-    """The payload, once it is the answer to our request."""
+    """Return a response's payload, after checking that it answers our request and reports
+    success.
+    """
     assert isinstance(message.value, tuple)
     _one(message.value, Tag.RESPONSE_HEADER, tuple)
     item = _one(message.value, Tag.BATCH_ITEM, tuple)
-    done = _one(item, Tag.RESULT_STATUS, int) == _SUCCESS
+    succeeded = _one(item, Tag.RESULT_STATUS, int) == _SUCCESS
     numbers = _all(item, Tag.UNIQUE_BATCH_ITEM_ID, bytes)
     operations = _all(item, Tag.OPERATION, int)
-    for found, ours in ((numbers, [number]), (operations, [operation])):
-        # A request that was refused as a whole has neither in its answer.
-        if found != ours and (found or done):
+    for received, expected in ((numbers, [number]), (operations, [operation])):
+        # The response to a request that was refused as a whole has no item ID or operation.
+        if received != expected and (received or succeeded):
             raise _broken("belongs to another request")
-    if not done:
+    if not succeeded:
         (reason,) = _all(item, Tag.RESULT_REASON, int)[:1] or (_GENERAL_FAILURE,)
         raise Away("is temporarily unavailable") if reason in _UNABLE else KmipRefusal(reason)
     return _one(item, Tag.RESPONSE_PAYLOAD, tuple)

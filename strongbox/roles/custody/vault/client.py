@@ -1,6 +1,6 @@
-"""Asks Vault or OpenBao over HTTPS, with the standard library alone, as hosts run it too.
+"""An HTTPS client for Vault and OpenBao. Standard library only, because hosts run it too.
 
-Vault's own text is never passed on: it may quote the request.
+Vault's own error text is never passed on, because it may quote the request.
 """
 
 from __future__ import annotations
@@ -20,17 +20,17 @@ from strongbox.roles.custody import checks
 from strongbox.roles.custody.https import exchange
 from strongbox.roles.custody.protocol import CustodyAway, CustodyError, LoginRefused
 
-ATTEMPTS, WAIT_S = 3, 0.5  # whoever can wait longer asks again
+ATTEMPTS, WAIT_S = 3, 0.5  # callers that can wait longer retry
 _RENEW_S = 300
 _TOKEN = re.compile(r"[!-~]+")
-# A standby that lags behind the active server says 412.
+# A standby node that lags behind the active one responds with 412.
 _AWAY = {412, 429, 472, 473}
 
 
 class VaultError(Exception):
-    """An answer that asking again does not change.
+    """Vault refused a request, and retrying will not help.
 
-    :ivar text: Vault's own; for comparisons only.
+    :ivar text: Vault's error text. It is only searched, never shown.
     """
 
     def __init__(self, status: int, text: str) -> None:
@@ -39,9 +39,9 @@ class VaultError(Exception):
 
 
 class VaultInternalError(CustodyAway):
-    """HTTP 500, with which Vault reports both passing faults and an engine's misconfiguration.
+    """Vault responded with HTTP 500, which can mean a temporary failure or a misconfigured engine.
 
-    :ivar text: Vault's own, as for `VaultError`; empty if the request was a login.
+    :ivar text: Vault's error text, as for `VaultError`; empty if the request was a login.
     """
 
     def __init__(self, text: str) -> None:
@@ -51,9 +51,10 @@ class VaultInternalError(CustodyAway):
 
 @dataclass(frozen=True)
 class AppRole:
-    """What a machine logs in with.
+    """The credentials for a Vault AppRole login.
 
-    :param mount: of the method, its namespace in front: ``auth/approle``.
+    :param mount: the path of the auth method, prefixed with any namespace, such as
+        ``auth/approle``.
     """
 
     mount: str
@@ -62,9 +63,9 @@ class AppRole:
 
 
 def secret_id(text: str, where: str) -> str:
-    """The text as it is.
+    """Return the text unchanged if it can be an AppRole secret ID: one printable line.
 
-    :raises CustodyError: for what `vault` prints without ``-field``, and other files.
+    :raises CustodyError: for anything else, such as the output of `vault` without ``-field``.
     """
     if not text or not text.isprintable():
         raise CustodyError(
@@ -78,12 +79,13 @@ Login = Callable[[], str | AppRole]
 
 
 class VaultClient:
-    """
-    :param address: ``https://HOST:PORT``, or ``http://`` for one on this machine.
-    :param login: gives a token or what to get one with; asked again when a token has run out, but
-        not after it failed: whoever waits for that to change makes another `VaultClient`.
-    :param ca: certificates in PEM that Vault's is checked with; empty for the system's.
-    :param settings: what the names of those begin with that an error tells to correct.
+    """Sends requests to Vault or OpenBao, logging in and renewing its token as needed.
+
+    :param address: ``https://HOST:PORT``, or ``http://`` for a server on this machine.
+    :param login: returns a token or AppRole credentials. It is called again when the token expires,
+        but not after a failed login: create a new `VaultClient` to retry that.
+    :param ca: CA certificates in PEM that verify Vault, or empty for the system's trust store.
+    :param settings: the prefix of the setting names in error messages.
     """
 
     def __init__(
@@ -96,28 +98,30 @@ class VaultClient:
         self._renewed = 0.0
 
     def ask(self, path: str, body: Mapping[str, str] | None = None) -> dict[str, Any]:
-        """The answer's data.
+        """Send an authenticated request to Vault and return the ``data`` object of the response.
 
-        :param body: None to only read, or to list a path that ends in a slash.
-        :raises CustodyAway: when it cannot be asked now.
-        :raises CustodyError: when it cannot be asked at all.
-        :raises VaultError: when it was asked.
+        :param body: the JSON to POST. With None the path is read, or listed if it ends in a slash.
+        :raises CustodyAway: if Vault is temporarily unavailable.
+        :raises CustodyError: if the login or the TLS verification fails, or the server is not
+            Vault.
+        :raises VaultError: if Vault refuses the request.
         """
         token = self._token()
         try:
-            answer = self._ask(path, body, token)
+            response = self._ask(path, body, token)
         except VaultError as refusal:
             if refusal.status != 403 or self._lives(token):
                 raise
-            answer = self._ask(path, body, self._token(instead_of=token))
-        data = answer.get("data")
+            response = self._ask(path, body, self._token(instead_of=token))
+        data = response.get("data")
         return data if isinstance(data, dict) else {}
 
     def _token(self, instead_of: str = "") -> str:
+        """Return the Vault token, logging in first if there is none or it equals *instead_of*."""
         with self._lock:
             if self._held == instead_of:
-                # A source that failed is not asked again: it may be a person, and Vault locks
-                # roles out after a few wrong secrets.
+                # Cache a failed login: another try may prompt the operator, and Vault locks a role
+                # out after a few wrong secrets.
                 try:
                     self._held = self._log_in(instead_of)
                 except CustodyAway:
@@ -129,14 +133,14 @@ class VaultClient:
                 raise self._held
             if time.monotonic() > self._renewed + _RENEW_S:
                 self._renewed = time.monotonic()
-                # Not every token can be renewed, and none needs it to be used.
+                # Not every token is renewable, and a token still works if renewal fails.
                 with suppress(VaultError, CustodyAway):
                     self._ask("auth/token/renew-self", {}, self._held)
             return self._held
 
     def _log_in(self, instead_of: str) -> str:
-        found = self._login()
-        token = found if isinstance(found, str) else self._by_role(found)
+        credential = self._login()
+        token = credential if isinstance(credential, str) else self._by_role(credential)
         if not _TOKEN.fullmatch(token):
             raise CustodyError("the Vault token is empty or malformed: log in with `vault login`")
         if token == instead_of:
@@ -153,16 +157,17 @@ class VaultClient:
         except VaultInternalError:
             raise VaultInternalError("") from None
         except VaultError as refusal:
-            # Vault does not tell wrong from expired, nor a locked role from a mount that is none.
-            why = (
+            # Vault reports a wrong secret ID like an expired one, and a locked role like a missing
+            # mount.
+            reason = (
                 "its secret ID is wrong, expired or used up: create another, and check the role ID"
             )
             if refusal.status == 403:
-                why = "AppRole is not enabled at that path, or the role is locked out"
+                reason = "AppRole is not enabled at that path, or the role is locked out"
             elif "CIDR" in refusal.text:
-                why = "its secret ID is bound to CIDR blocks that exclude this machine"
+                reason = "its secret ID is bound to CIDR blocks that exclude this machine"
             raise LoginRefused(
-                f"{self.address} refuses the AppRole login at {role.mount}: {why}. After five "
+                f"{self.address} refuses the AppRole login at {role.mount}: {reason}. After five "
                 "failed logins Vault locks the role out, by default for 15 minutes"
             ) from None
         except (KeyError, TypeError):
@@ -172,7 +177,9 @@ class VaultClient:
             ) from None
 
     def _lives(self, token: str) -> bool:
-        """Whether a token is one; Vault refuses a wrong one as it refuses what one may not do."""
+        """Return whether Vault accepts a token. HTTP 403 alone can also mean a missing
+        permission.
+        """
         try:
             self._ask("auth/token/lookup-self", None, token)
         except VaultError as refusal:
@@ -183,17 +190,17 @@ class VaultClient:
         headers = {"X-Vault-Request": "true", "Content-Type": "application/json"}
         if token:
             headers["X-Vault-Token"] = token
-        read = "LIST" if path.endswith("/") else "GET"
-        method, content = (read, None) if body is None else ("POST", json.dumps(body))
+        read_method = "LIST" if path.endswith("/") else "GET"
+        method, content = (read_method, None) if body is None else ("POST", json.dumps(body))
         setting = f"{self._settings}address"
         settings = f"{setting} and {self._settings}ca_file"
         url = f"{self.address}/v1/{path}"
-        ask = partial(exchange, "Vault", settings, method, url, headers, content, self._tls)
+        send = partial(exchange, "Vault", settings, method, url, headers, content, self._tls)
         for attempt in range(1, ATTEMPTS):
             with suppress(CustodyAway):
-                return _meaning(*ask(), setting)
+                return _meaning(*send(), setting)
             time.sleep(WAIT_S * attempt)
-        return _meaning(*ask(), setting)
+        return _meaning(*send(), setting)
 
     @cached_property
     def _tls(self) -> ssl.SSLContext:
@@ -201,11 +208,14 @@ class VaultClient:
 
 
 def _meaning(status: int, content: bytes, setting: str) -> dict[str, Any]:
-    """:param setting: that has Vault's address."""
-    answer: object = None
+    """Return the JSON body of a Vault response, or raise the error that its status stands for.
+
+    :param setting: the name of the setting with Vault's address, for error messages.
+    """
+    body: object = None
     with suppress(ValueError):
-        answer = json.loads(content or b"{}")
-    text = str(answer.get("errors", "")) if isinstance(answer, dict) else ""
+        body = json.loads(content or b"{}")
+    text = str(body.get("errors", "")) if isinstance(body, dict) else ""
     if "sealed" in text and status == 503:
         raise CustodyAway(
             "Vault is sealed: have it unsealed (`vault operator unseal`), then run it again"
@@ -219,10 +229,10 @@ def _meaning(status: int, content: bytes, setting: str) -> dict[str, Any]:
         raise VaultInternalError(text)
     if status in _AWAY or status >= 500:
         raise CustodyAway(f"Vault is temporarily unavailable (HTTP {status}): run it again later")
-    if not isinstance(answer, dict) or 300 <= status < 400:
+    if not isinstance(body, dict) or 300 <= status < 400:
         raise CustodyError(
             f"the server that answers is not Vault (HTTP {status}): correct {setting}"
         )
     if status >= 400:
         raise VaultError(status, text)
-    return answer
+    return body

@@ -1,8 +1,8 @@
-"""Custody ``vault``: the transit engine of Vault or OpenBao wraps keys, with one that stays there.
+"""Custody ``vault``: wraps keys under a transit key, which never leaves Vault or OpenBao.
 
-The context of a key is the associated data: Vault refuses to unwrap under any other, its policies
-can allow a host only its own, and its audit log shows which key was asked for. Hosts run this too,
-so it needs the standard library alone.
+A key's `KeyContext` is sent as associated data. Vault therefore refuses to unwrap under any other
+context, policies can restrict a host to its own keys, and the audit log shows which key was
+requested. Hosts run this module too, so it needs only the standard library.
 """
 
 from __future__ import annotations
@@ -27,26 +27,32 @@ from strongbox.roles.custody.vault.client import AppRole, VaultClient, VaultErro
 
 SCHEME = "vault"
 _CIPHERTEXT = re.compile(r"vault:v([1-9][0-9]{0,8}):[A-Za-z0-9+/]+={0,2}")
-# Of no key. Vault looks for the key, and whether it may be used, before it looks at this.
+# No key decrypts this. Vault checks that the key exists and may be used before it tries to.
 _NOBODYS = f"vault:v1:{base64.b64encode(bytes(12 + 16)).decode()}"
 
 
 class _NotOpened(CustodyError):
-    """The key is there and may be used, and does not open this."""
+    """The transit key exists and may be used, but does not decrypt this ciphertext."""
 
 
 def associated_data(context: KeyContext) -> str:
-    """The volume comes last, so that a policy can name all the rest by how this begins."""
+    """Return a key's context as JSON, for Vault's ``associated_data`` parameter.
+
+    The volume is the last field, so that a policy can match all the others by prefix.
+    """
     return json.dumps(context.as_dict(), sort_keys=True, separators=(",", ":"))
 
 
 class VaultCustody(Custody):
-    """
-    New keys are not made by Vault, and its rewrap is not used: neither takes a context.
+    """Wraps and unwraps keys with a key of Vault's transit engine.
 
-    :param key: of the transit engine, as NAMESPACE/MOUNT/NAME, the first only where there are any.
-    :param old_keys: under which nothing is wrapped any more, but is unwrapped.
-    :param min_version: of the key; what an older one wrapped is to be wrapped anew.
+    Vault's endpoints for generating and rewrapping keys are not used, as they take no associated
+    data.
+
+    :param key: the transit key, as NAMESPACE/MOUNT/NAME, or MOUNT/NAME without namespaces.
+    :param old_keys: previous transit keys, which only unwrap.
+    :param min_version: keys that an older version of the transit key wrapped are due for
+        rewrapping.
     """
 
     def __init__(
@@ -63,15 +69,15 @@ class VaultCustody(Custody):
     def wrap(self, key: bytes, context: KeyContext) -> WrappedKey:
         plaintext = base64.b64encode(checks.key(key, context)).decode()
         if not self._binds:
-            # Encrypting makes a key that is not there, for a token that may do so.
+            # Check that the key exists: encrypting would create it, if the token is allowed to.
             self.try_out(context)
         ciphertext = self._ask("encrypt", self._key, context, "ciphertext", plaintext=plaintext)
-        found = _CIPHERTEXT.fullmatch(ciphertext)
-        if not found:
+        match = _CIPHERTEXT.fullmatch(ciphertext)
+        if not match:
             raise self._odd("encrypt")
-        if int(found[1]) < self._min_version:
+        if int(match[1]) < self._min_version:
             raise CustodyError(
-                f"the newest version of key {self._key} of {self._client.address} is {found[1]}, "
+                f"the newest version of key {self._key} of {self._client.address} is {match[1]}, "
                 f"older than custody_vault_min_version ({self._min_version}): rotate the key, or "
                 "lower that setting"
             )
@@ -96,9 +102,9 @@ class VaultCustody(Custody):
             raise self._odd("decrypt") from None
 
     def try_out(self, context: KeyContext) -> None:
-        """Finds out whether keys for that context can be unwrapped, without one.
+        """Test whether keys for a context could be unwrapped, without needing a wrapped key.
 
-        :raises CustodyError: when they cannot.
+        :raises CustodyError: if they could not.
         """
         with suppress(_NotOpened):
             self._ask("decrypt", self._key, context, "plaintext", ciphertext=_NOBODYS)
@@ -108,34 +114,41 @@ class VaultCustody(Custody):
         if (wrapped.scheme, wrapped.key_id) != (SCHEME, self._key):
             return False
         try:
-            found = _CIPHERTEXT.fullmatch(base64.b64decode(wrapped.ciphertext).decode())
+            match = _CIPHERTEXT.fullmatch(base64.b64decode(wrapped.ciphertext).decode())
         except ValueError:
             return False
-        return found is not None and int(found[1]) >= self._min_version
+        return match is not None and int(match[1]) >= self._min_version
 
     def describe(self) -> str:
         return f"vault: whoever {self._client.address} lets use key {self._key}"
 
     def _ask(self, action: str, key: str, context: KeyContext, wanted: str, **body: str) -> str:
+        """Call the transit engine's encrypt or decrypt endpoint; return the response field
+        *wanted*.
+        """
         mount, _, name = key.rpartition("/")
         data = base64.b64encode(associated_data(context).encode()).decode()
-        what = f"{action} with key {key} of {self._client.address} for the {context}"
+        subject = f"{action} with key {key} of {self._client.address} for the {context}"
         try:
-            answer = self._client.ask(
+            value = self._client.ask(
                 f"{mount}/{action}/{name}", body | {"associated_data": data}
             ).get(wanted)
         except VaultError as refusal:
-            raise _meaning(refusal, what, key, context) from None
+            raise _meaning(refusal, subject, key, context) from None
         except LoginRefused:
             raise
         except CustodyError as error:
-            raise type(error)(f"{what}: {error}") from None
-        if not isinstance(answer, str):
+            raise type(error)(f"{subject}: {error}") from None
+        if not isinstance(value, str):
             raise self._odd(action)
-        return answer
+        return value
 
     def _prove_binding(self, ciphertext: str, context: KeyContext) -> None:
-        """Vault before 1.13 ignores associated data without a word: all keys would open for all."""
+        """Raise `CustodyError` if Vault decrypts a ciphertext under the wrong context.
+
+        Vault before 1.13 silently ignores associated data, which would let every host unwrap every
+        key.
+        """
         if self._binds:
             return
         other = replace(context, purpose="proof")
@@ -157,6 +170,7 @@ class VaultCustody(Custody):
 
 
 def _meaning(refusal: VaultError, what: str, key: str, context: KeyContext) -> CustodyError:
+    """Convert a refusal by the transit engine into a `CustodyError` that names the fix."""
     mount, _, name = key.rpartition("/")
     if "message authentication failed" in refusal.text:
         return _NotOpened(
@@ -202,17 +216,20 @@ def _meaning(refusal: VaultError, what: str, key: str, context: KeyContext) -> C
             "custody_vault_namespace"
         ),
     }
-    why = by_status.get(
+    reason = by_status.get(
         refusal.status,
         f"Vault refuses the request ({refusal}): look for the request in Vault's audit log",
     )
-    return CustodyError(f"{what}: {why}")
+    return CustodyError(f"{what}: {reason}")
 
 
 def at_boot(settings: Mapping[str, Any], identity: str) -> VaultCustody:
-    """For a host that unwraps its own keys; *identity* has the secret id of its role."""
-    known_by = secret_id(checks.text(identity, "identity"), f"identity {identity}")
-    role = AppRole(settings["mount"], settings["role_id"], known_by)
+    """Create the Vault custody with which a host unwraps its own keys at boot.
+
+    :param identity: the path of the file with the secret ID of the host's AppRole.
+    """
+    credential = secret_id(checks.text(identity, "identity"), f"identity {identity}")
+    role = AppRole(settings["mount"], settings["role_id"], credential)
     client = VaultClient(settings["address"], lambda: role, settings["ca"])
     key, *old_keys = settings["keys"]
     return VaultCustody(client, key, old_keys)

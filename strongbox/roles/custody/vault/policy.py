@@ -1,7 +1,7 @@
-"""What an administrator of Vault permits to a cluster, as commands to paste.
+"""Renders the commands with which a Vault administrator sets up a cluster's key and policies.
 
-A policy allows associated data only with the beginning that all keys of the cluster, or the host's
-own machine keys, have. Vault refuses every parameter that is not named, so batches as well.
+A policy allows only associated data with the prefix that the cluster's keys, or one host's machine
+keys, share. Vault refuses parameters that a policy does not list, which rules out batch requests.
 """
 
 from __future__ import annotations
@@ -19,16 +19,19 @@ if TYPE_CHECKING:
 
 
 def commands(cluster: str, hosts: Sequence[str], settings: Vault) -> str:
-    """:param hosts: names of those that open their volumes by themselves."""
-    wraps, approle = settings.vault_key, settings.vault_approle
+    """Return the `vault` commands that create a cluster's transit key, policies and AppRoles.
+
+    :param hosts: the names of the hosts that unlock their own volumes.
+    """
+    wrapping_key, approle = settings.vault_key, settings.vault_approle
     namespace = settings.vault_namespace.strip("/")
-    mount, _, name = wraps.rpartition("/")
+    mount, _, name = wrapping_key.rpartition("/")
     key = f"{mount}/keys/{name}"
-    # Nobody gets rights on a key of another namespace from here.
-    inside = f"{namespace}/" if namespace else ""
-    old = (item for item in settings.vault_old_keys if item.startswith(inside))
-    decrypt = [wraps, *(item.removeprefix(inside) for item in old)]
-    whole = _beginning(KeyContext(cluster, "", "", ""), "host")
+    # These policies cannot grant access to a key in another namespace.
+    namespace_prefix = f"{namespace}/" if namespace else ""
+    old_keys = (item for item in settings.vault_old_keys if item.startswith(namespace_prefix))
+    decrypt_keys = [wrapping_key, *(item.removeprefix(namespace_prefix) for item in old_keys)]
+    cluster_prefix = _beginning(KeyContext(cluster, "", "", ""), "host")
     operator = role(cluster)
     lines = [
         "# For an administrator of Vault; bao takes the same commands.",
@@ -41,14 +44,14 @@ def commands(cluster: str, hosts: Sequence[str], settings: Vault) -> str:
         f"vault write {key}/config deletion_allowed=false",
         "",
         "# Makes the audit log show the host and volume of each request (base64, not hashed).",
-        # Only the root namespace has any.
+        # Only the root namespace has audit devices.
         f"{'VAULT_NAMESPACE= ' if namespace else ''}vault audit list  # must show a device",
         f"vault secrets tune -audit-non-hmac-request-keys=associated_data {mount}",
         "",
         "# For the operators who run the deploys.",
         f"vault policy write {operator} - <<'END'",
-        path("encrypt", wraps, [whole]),
-        *(path("decrypt", item, [whole]) for item in decrypt),
+        path("encrypt", wrapping_key, [cluster_prefix]),
+        *(path("decrypt", item, [cluster_prefix]) for item in decrypt_keys),
         f'path "{key}" {{ capabilities = ["read"] }}  # its dates, for deploys/verify.py',
         "END",
     ]
@@ -58,12 +61,12 @@ def commands(cluster: str, hosts: Sequence[str], settings: Vault) -> str:
             f"vault auth enable -path={approle} approle  # unless already enabled",
         ]
     for host in hosts:
-        name, own = role(cluster, host), _beginning(KeyContext(cluster, host, "", "volume"))
+        name, host_prefix = role(cluster, host), _beginning(KeyContext(cluster, host, "", "volume"))
         lines += [
             "",
             f"# For {host}: its own machine keys, and no recovery keys.",
             f"vault policy write {name} - <<'END'",
-            *(path("decrypt", item, [own]) for item in decrypt),
+            *(path("decrypt", item, [host_prefix]) for item in decrypt_keys),
             "END",
             f"vault write auth/{approle}/role/{name} token_policies={name} "
             "token_type=batch token_ttl=10m",
@@ -76,30 +79,33 @@ def commands(cluster: str, hosts: Sequence[str], settings: Vault) -> str:
 
 
 def role(cluster: str, host: str = "") -> str:
-    """Name of a policy: the host's, whose role has the same name and id, or the operator's."""
+    """Return the name of a host's policy, AppRole and role ID, or without a host the operator's
+    policy.
+    """
     return "-".join(filter(None, ("strongbox", cluster, host)))
 
 
 def path(action: str, key: str, data: Sequence[str], denied: Sequence[str] = ()) -> str:
-    """Of a policy: what may be done with a key.
+    """Return the ``path`` block of a Vault policy that allows encrypting or decrypting with a key.
 
-    :param data: associated data for which it may be, and those for which it may not.
+    :param data: the allowed values of ``associated_data``.
+    :param denied: the values that are denied nevertheless.
     """
     mount, _, name = key.rpartition("/")
     parameter = {"encrypt": "plaintext", "decrypt": "ciphertext"}[action]
-    never = f'  denied_parameters = {{ "associated_data" = {json.dumps(denied)} }}\n'
+    denied_line = f'  denied_parameters = {{ "associated_data" = {json.dumps(denied)} }}\n'
     return f"""path "{mount}/{action}/{name}" {{
   capabilities = ["update"]
   allowed_parameters = {{
     "{parameter}" = []
     "associated_data" = {json.dumps(data)}
   }}
-{never if denied else ""}}}"""
+{denied_line if denied else ""}}}"""
 
 
 def _beginning(context: KeyContext, free: str = "volume") -> str:
-    """What associated data begins with in base64, up to the value of the field *free*."""
+    """Return a glob for base64 associated data that matches *context* up to the field *free*."""
     text = associated_data(context)
     fixed = text.partition(f'{free}":"')[0]
-    # Base64 writes three bytes at a time; what is cut off here is the same everywhere.
+    # Base64 encodes three bytes at a time. The bytes cut off here are the same in every context.
     return f"{base64.b64encode(fixed[: len(fixed) // 3 * 3].encode()).decode()}*"

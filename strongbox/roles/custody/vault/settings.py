@@ -1,4 +1,4 @@
-"""Settings of custody ``vault``, and where the operator's token comes from."""
+"""Settings of custody ``vault``, and the loading of the operator's Vault credentials."""
 
 from __future__ import annotations
 
@@ -23,11 +23,12 @@ _NAMESPACE = re.compile(_PATH + "*/?")
 
 
 def token(file: str, otherwise: str, command: tuple[str, ...] = ()) -> str:
+    """Return the operator's Vault token from a command or a file.
+
+    :param otherwise: an alternative to `vault login`, for the error message.
+    :raises CustodyError: if there is no readable token.
     """
-    :param otherwise: what else to do without one.
-    :raises CustodyError:
-    """
-    # VAULT_TOKEN is left to the commands that need it, so it is not taken from them here.
+    # VAULT_TOKEN is neither read nor removed from the environment: other commands may need it.
     if not command and not Path(file).expanduser().exists():
         raise CustodyError(
             f"there is no Vault token in {file}: log in with `vault login`, or {otherwise} "
@@ -37,6 +38,8 @@ def token(file: str, otherwise: str, command: tuple[str, ...] = ()) -> str:
 
 
 class Vault(Custodian):
+    """Settings of custody ``vault``: the server, the transit keys and the operator's login."""
+
     KIND: ClassVar[str] = "vault"
     SCHEME: ClassVar[str] = "vault"
     NEEDS: ClassVar[Mapping[str, str]] = dict.fromkeys(
@@ -147,7 +150,9 @@ class Vault(Custodian):
         return policy.commands(cluster, hosts, self)
 
     def _path(self, path: str) -> str:
-        """With the namespace in front, which Vault takes as well as in a header."""
+        """Prefix a path with the Vault namespace, which Vault accepts instead of a namespace
+        header.
+        """
         return "/".join(filter(None, (self.vault_namespace.strip("/"), path.strip("/"))))
 
     def _login(self) -> str | AppRole:

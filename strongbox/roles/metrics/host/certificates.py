@@ -1,6 +1,6 @@
-"""Writes for node_exporter how long a service's certificates last.
+"""Writes the expiry and renewal times of a service's certificates as node_exporter metrics.
 
-Runs on hosts, as the service: ``python3 -I THIS RENEW_FRACTION FILE FOLDER…``
+Runs on hosts, as the service's user: ``python3 -I THIS RENEW_FRACTION FILE FOLDER…``
 """
 
 from __future__ import annotations
@@ -17,12 +17,12 @@ KEYS = {
 
 
 def lasts(store: Path) -> tuple[float, float]:
-    """From when and until when its certificate is valid, in seconds since 1970."""
+    """Return notBefore and notAfter of a keystore's certificate, in seconds since 1970."""
     script = KEYS[store.suffix].format('"$1"', '"${1%.*}"') + " | openssl x509 -noout -dates"
-    said = subprocess.run(
+    output = subprocess.run(
         ["sh", "-c", script, "sh", str(store)], capture_output=True, text=True, check=True
     ).stdout
-    begin, end = (line.partition("=")[2] for line in said.splitlines())
+    begin, end = (line.partition("=")[2] for line in output.splitlines())
     return ssl.cert_time_to_seconds(begin), ssl.cert_time_to_seconds(end)
 
 
