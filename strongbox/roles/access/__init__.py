@@ -1,0 +1,1 @@
+"""Manages Kafka's topics, ACLs and quotas as declared, and revokes principals."""

@@ -1,13 +1,13 @@
-"""Compares topics, rights and quotas with what is declared, and makes them so.
+"""Compares Kafka's topics, ACLs and quotas with the declaration, and applies the differences.
 
 Runs on a broker, as root: ``python3 -I -c THIS QUESTION look|compare|change HOLDER``, see
-`roles.common.programs`. The question is that of `roles.common.brokers`; what is declared comes on
-stdin, as `roles.access.plan.Wanted.sent` makes it.
+`roles.common.programs`. QUESTION says how to connect to the brokers, see `roles.common.brokers`.
+The desired state comes on stdin, as `roles.access.plan.Wanted.sent` serializes it.
 
-``look`` prints what is in force, ``compare`` what would change, each as a line of JSON. With
-``change`` it prints nothing, and succeeds once this broker says that all is as declared. Each time
-Kafka is asked what there is, so a request that was carried out only in part, or by somebody else,
-leaves nothing behind.
+``look`` prints the current state and ``compare`` the pending changes, each as a line of JSON.
+``change`` prints nothing, and succeeds once this broker reports the desired state. Every attempt
+reads the state from Kafka again, so a request that was applied only in part, or by someone else,
+needs no special handling.
 """
 
 from __future__ import annotations
@@ -61,74 +61,83 @@ from strongbox.roles.common.frames import (
     users,
 )
 
-# Of one request: things, and lines that controllers write for them. They take 10,000: one for each
-# topic, and for each of its partitions and settings.
+# Limits per request: items, and metadata records that the controller writes for them. It accepts
+# 10,000 records: one for each topic, and one for each of its partitions and properties.
 _AT_ONCE, _LINES = 200, 9_000
-_BY_DEFAULT = 100  # partitions of a topic that does not say how many: more than brokers make
+_BY_DEFAULT = 100  # assumed for a topic that declares none; above the brokers' default
 _SETTLES_S, _PAUSE_S = 60.0, 0.2
 _TOO_FAST = 89
-_REFILLS_S = 5  # so that Kafka then takes more than one thing
-# Errors that may pass: it took too long, the controller has moved, the topic is being reassigned,
-# there were too many changes at once, or all is done and the broker has not heard of it yet.
+_REFILLS_S = 5  # lets the mutation quota refill, so that Kafka accepts more than one item
+# Retriable errors: a timeout, the controller has moved, the topic is being reassigned, the mutation
+# quota is exceeded, or the change is applied and the broker's metadata is stale.
 _PASSING = {UNKNOWN_TOPIC, 7, 36, 37, 41, 60, _TOO_FAST}
 Item = TypeVar("Item")
 
 
 def look(topics: Sequence[str], ask: Ask) -> InForce:
-    """:param topics: whose settings matter."""
-    known = cluster(ask)
+    """Fetch the cluster's topics, ACLs and quotas from a broker. Internal topics are left out.
+
+    :param topics: the topics whose configuration is fetched too.
+    """
+    metadata = cluster(ask)
     replicas: dict[str, list[list[int]]] = {}
-    for item in sorted(known.partitions, key=lambda item: item.number):
+    for item in sorted(metadata.partitions, key=lambda item: item.number):
         if item.topic not in INTERNAL:
             replicas.setdefault(item.topic, []).append(item.replicas)
-    there = {name: Existing(copies) for name, copies in replicas.items()}
-    for some in batches([name for name in topics if name in there]):
-        for name, settings in configs_of(ask(describe_configs(TOPIC, *some))).items():
+    existing = {name: Existing(copies) for name, copies in replicas.items()}
+    for batch in batches([name for name in topics if name in existing]):
+        for name, settings in configs_of(ask(describe_configs(TOPIC, *batch))).items():
             if not isinstance(settings, FrameError):
-                own = {item.name: item.value or "" for item in settings if item.source == OF_TOPIC}
-                there[name] = Existing(replicas[name], own)
+                overrides = {
+                    item.name: item.value or "" for item in settings if item.source == OF_TOPIC
+                }
+                existing[name] = Existing(replicas[name], overrides)
             elif settings.code == UNKNOWN_TOPIC:
-                del there[name]
+                del existing[name]
             else:
                 raise settings
     return InForce(
-        there,
+        existing,
         frozenset(acls(ask(describe_acls()))),
         quotas(ask),
-        known.brokers.get(known.controller, ""),
+        metadata.brokers.get(metadata.controller, ""),
     )
 
 
 def batches(
     items: Iterable[Item], lines: Callable[[Item], int] = lambda _: 1
 ) -> Iterator[list[Item]]:
-    """Kafka answers no request before it has done all of it, and refuses one that is too large.
+    """Split items into batches that each fit into one admin request.
 
-    :param lines: how many of `_LINES` an item takes.
+    Kafka responds only after it has applied a whole request, and rejects one that is too large.
+
+    :param lines: returns how many metadata records an item needs, out of `_LINES`.
     """
-    some: list[Item] = []
-    left = _LINES
+    batch: list[Item] = []
+    remaining = _LINES
     for item in items:
-        if len(some) == _AT_ONCE or (some and lines(item) > left):
-            yield some
-            some, left = [], _LINES
-        some.append(item)
-        left -= lines(item)
-    if some:
-        yield some
+        if len(batch) == _AT_ONCE or (batch and lines(item) > remaining):
+            yield batch
+            batch, remaining = [], _LINES
+        batch.append(item)
+        remaining -= lines(item)
+    if batch:
+        yield batch
 
 
 def steps(found: InForce, changes: Changes, dry: bool) -> Iterator[Step]:
-    """What takes something away comes after what replaces it, and more partitions late: Kafka may
-    refuse them for hours while it moves a topic.
+    """Yield the admin requests that apply *changes*, in a safe order.
 
-    :param dry: only what Kafka can try without doing it.
+    Deletions follow the additions that replace them. New partitions come late, because Kafka may
+    reject them for hours while it reassigns a topic.
+
+    :param dry: yield only the requests that Kafka can validate without applying them.
     """
     for quotas_ in batches(changes.quotas.items()):
         yield new_quotas(dict(quotas_), dry)
     for settings in batches(changes.settings.items(), lambda item: len(item[1])):
         yield topic_settings(dict(settings), dry)
-    # What is too large for one request has the rest of its partitions later.
+    # A topic that is too large for one request gets its remaining partitions in a later attempt.
     new = {
         name: item._replace(partitions=min(item.partitions, _LINES - len(item.settings) - 1))
         for name, item in changes.topics.items()
@@ -138,15 +147,18 @@ def steps(found: InForce, changes: Changes, dry: bool) -> Iterator[Step]:
     ):
         yield new_topics(dict(topics), dry)
     if not dry:
-        # Within one request Kafka has an order of its own, and a right must not precede its
-        # exceptions, nor outlive them.
+        # Kafka applies one request's ACLs in any order, and an ALLOW ACL must never exist without
+        # the DENY ACLs that restrict it.
         for allows in (False, True):
             yield from map(new_acls, batches(i for i in changes.acls if i.allows is allows))
         for allows in (True, False):
             yield from map(no_acls, batches(i for i in changes.old_acls if i.allows is allows))
-    there = {name: len(found.topics[name].replicas) for name in changes.partitions}
-    more = {name: min(count, there[name] + _LINES) for name, count in changes.partitions.items()}
-    for partitions in batches(more.items(), lambda item: item[1] - there[item[0]]):
+    current_counts = {name: len(found.topics[name].replicas) for name in changes.partitions}
+    new_counts = {
+        name: min(count, current_counts[name] + _LINES)
+        for name, count in changes.partitions.items()
+    }
+    for partitions in batches(new_counts.items(), lambda item: item[1] - current_counts[item[0]]):
         yield more_partitions(dict(partitions), dry)
     if not dry:
         yield from map(no_topics, batches(changes.old_topics))
@@ -155,10 +167,11 @@ def steps(found: InForce, changes: Changes, dry: bool) -> Iterator[Step]:
 def send(
     question: dict[str, Any], found: InForce, changes: Changes, dry: bool, holder: str = ""
 ) -> tuple[list[RefusedChange], float]:
-    """What Kafka refuses, and for how many seconds it takes nothing more.
+    """Send the changes to the controller. Return the rejected ones and the throttle time in
+    seconds.
 
-    Once something was refused no step follows, but in a dry run. Nor does one when the process
-    *holder* has ended: the next run may have another declaration.
+    Stops at the first rejected request; a dry run continues unless it is throttled. Exits if the
+    lock holder, the process *holder*, has ended, because the next run may have another declaration.
     """
     if not found.controller:
         raise FrameError(
@@ -174,85 +187,94 @@ def send(
                     "finish it"
                 )
             time.sleep(delay_s)
-            some, delay_s = step.take(ask)
-            refused += some
-            if (refused and not dry) or any(item.code == _TOO_FAST for item in some):
+            rejected, delay_s = step.take(ask)
+            refused += rejected
+            if (refused and not dry) or any(item.code == _TOO_FAST for item in rejected):
                 break
     return refused, delay_s
 
 
 def lasting(refused: Iterable[RefusedChange]) -> list[str]:
-    """What Kafka would refuse tomorrow, too."""
+    """Return the messages of the rejected changes for which a retry would not help."""
     return [str(item) for item in refused if item.code not in _PASSING]
 
 
 def compare(question: dict[str, Any], wanted: Wanted) -> dict[str, Any]:
-    """What would change, what cannot, and how much of what is there is declared, and is not."""
-    found = first_answer(question, partial(look, [*wanted.topics]))
-    changes = plan(found, wanted)
-    refused = refusals(found, wanted)
+    """Return the pending changes, those that Kafka would reject, and the unchanged and undeclared
+    items.
+
+    The keys are the fields of `roles.access.operations.Compared`.
+    """
+    state = first_answer(question, partial(look, [*wanted.topics]))
+    changes = plan(state, wanted)
+    refused = refusals(state, wanted)
     if not refused and (changes.topics or changes.partitions or changes.settings or changes.quotas):
-        refused = lasting(send(question, found, changes, dry=True)[0])
+        refused = lasting(send(question, state, changes, dry=True)[0])
     others = {
-        "topics": sorted(found.topics.keys() - wanted.topics.keys() - wanted.delete),
+        "topics": sorted(state.topics.keys() - wanted.topics.keys() - wanted.delete),
         "rights": sorted(
             f"{name}: {text}"
-            for name, said in spoken(undeclared(found, wanted) - {*changes.old_acls}).items()
-            for text in said
+            for name, texts in spoken(undeclared(state, wanted) - {*changes.old_acls}).items()
+            for text in texts
         ),
         "quotas": [] if "quotas" in wanted.complete else sorted(
             entity_name(entity)
-            for entity in found.quotas.keys() - wanted.quotas.keys()
+            for entity in state.quotas.keys() - wanted.quotas.keys()
             if not of_untouched(entity, wanted)
         ),
     }  # fmt: skip
     changing = changes.settings.keys() | changes.partitions.keys()
     kept = {
-        "topics": len(found.topics.keys() & (wanted.topics.keys() - changing)),
-        "rights": len(found.acls & wanted.acls),
-        "quotas": len(found.quotas.keys() & (wanted.quotas.keys() - changes.quotas.keys())),
+        "topics": len(state.topics.keys() & (wanted.topics.keys() - changing)),
+        "rights": len(state.acls & wanted.acls),
+        "quotas": len(state.quotas.keys() & (wanted.quotas.keys() - changes.quotas.keys())),
     }
     return {
-        "changes": changed(changes, found), "refused": refused, "kept": kept, "others": others,
-        "lasts_s": lasts_s(found, wanted, changes),
-        "replicas": other_replicas(found, wanted),
-        "absent": sorted(wanted.delete - found.topics.keys()),
+        "changes": changed(changes, state), "refused": refused, "kept": kept, "others": others,
+        "lasts_s": lasts_s(state, wanted, changes),
+        "replicas": other_replicas(state, wanted),
+        "absent": sorted(wanted.delete - state.topics.keys()),
     }  # fmt: skip
 
 
 def change(question: dict[str, Any], wanted: Wanted, holder: str = "") -> None:
-    """:raises OSError, FrameError: when Kafka refuses, or nothing comes of what it took."""
+    """Apply changes until Kafka has the desired state. Exit if Kafka rejects one permanently.
+
+    :raises OSError, FrameError: if there has been no progress for a minute.
+    """
     changes = before = None
-    ends = time.monotonic() + _SETTLES_S
+    deadline = time.monotonic() + _SETTLES_S
     while True:
         problem: Exception
         try:
-            found = first_answer(question, partial(look, [*wanted.topics]))
-            changes = plan(found, wanted)
+            current = first_answer(question, partial(look, [*wanted.topics]))
+            changes = plan(current, wanted)
             if not changes:
                 return
-            refused, delay_s = send(question, found, changes, False, holder)
+            refused, delay_s = send(question, current, changes, False, holder)
             if lines := lasting(refused):
                 sys.exit("\n".join(lines))
             if any(item.code == _TOO_FAST for item in refused):
                 time.sleep(delay_s + _REFILLS_S)
                 before = None
                 continue
-            why = f" ({refused[0]})" if refused else ""
-            problem = FrameError(f"not in force after a minute: {changed(changes, found)[0]}{why}")
+            reason = f" ({refused[0]})" if refused else ""
+            problem = FrameError(
+                f"not in force after a minute: {changed(changes, current)[0]}{reason}"
+            )
         except (OSError, FrameError) as error:
-            # A broker that has just lost its last topic says that it does not know the cluster.
+            # A broker that has just lost its last topic reports that it does not know the cluster.
             problem = error
-        # Many changes take minutes to send, so the time begins after that.
+        # Sending many changes takes minutes, so the timeout restarts after any progress.
         if changes != before:
-            before, ends = changes, time.monotonic() + _SETTLES_S
-        elif time.monotonic() > ends:
+            before, deadline = changes, time.monotonic() + _SETTLES_S
+        elif time.monotonic() > deadline:
             raise problem
         time.sleep(_PAUSE_S)
 
 
 def in_force(ask: Ask) -> dict[str, Any]:
-    """Rights, quotas and passwords, by who has them."""
+    """Fetch all ACLs, quotas and SCRAM user names from a broker."""
     return {
         "rights": [*acls(ask(describe_acls()))],
         "quotas": [*quotas(ask).items()],

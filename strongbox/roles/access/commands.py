@@ -1,4 +1,4 @@
-"""Shell commands that look at topics, rights and quotas, or change them. Pure."""
+"""Builds the shell commands that read or change topics, ACLs and quotas. Pure."""
 
 from __future__ import annotations
 
@@ -10,31 +10,35 @@ from strongbox.roles.common import programs
 from strongbox.roles.common.frames import Acl
 
 _PROGRAM = Path(__file__).parent / "change.py"
-_LIMIT_S = 3600  # ten thousand rights take minutes
-# What an option of `kafka-cli acls` is about. Delegation tokens are not: brokers give none.
+_LIMIT_S = 3600  # ten thousand ACLs take minutes
+# The `kafka-cli acls` option for each resource type. Brokers issue no delegation tokens.
 _OPTIONS = {"TOPIC": "--topic", "GROUP": "--group", "TRANSACTIONAL_ID": "--transactional-id",
             "CLUSTER": "--cluster"}  # fmt: skip
 
 
 def command(question: str, step: str, holder: str = "", lasts_s: float = 0) -> str:
-    """For root. What is declared comes on stdin, but for ``look``.
+    """Return the shell command that runs one step of the reconcile program on a broker, as root.
 
-    :param question: as `roles.kafka.commands.question` makes it.
-    :param holder: as `roles.common.operations.lock_holder` has it; ``change`` ends with it.
-    :param lasts_s: what Kafka needs for itself.
+    Except for ``look``, the command reads the desired state from stdin.
+
+    :param question: how to connect to the brokers, from `roles.kafka.commands.question`.
+    :param holder: from `roles.common.operations.lock_holder`; ``change`` stops when that process
+        ends.
+    :param lasts_s: how long Kafka's throttling is expected to take; extends the timeout.
     """
     return programs.command(_PROGRAM, _LIMIT_S + math.ceil(2 * lasts_s), question, step, holder)
 
 
 def hand_over(acls: Iterable[Acl], principal: str, to: str) -> list[Sequence[str]]:
-    """Arguments of `kafka-cli acls` that allow *to* what *principal* was allowed, one list for each
-    call."""
+    """Return `kafka-cli acls` arguments that give *to* the ALLOW ACLs of *principal*, one list per
+    call.
+    """
     operations: dict[tuple[str, str, str, str], list[str]] = {}
     for acl in acls:
         if acl.allows and acl.principal == f"User:{principal}" and acl.kind in _OPTIONS:
-            place = (acl.kind, acl.name, acl.pattern, acl.host)
-            # `DESCRIBE_CONFIGS` is listed, but only `DescribeConfigs` is taken.
-            operations.setdefault(place, []).append(acl.operation.title().replace("_", ""))
+            resource = (acl.kind, acl.name, acl.pattern, acl.host)
+            # The tool prints `DESCRIBE_CONFIGS`, but accepts only `DescribeConfigs`.
+            operations.setdefault(resource, []).append(acl.operation.title().replace("_", ""))
     return [
         [
             "--add", "--allow-principal", f"User:{to}",

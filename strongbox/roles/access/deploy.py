@@ -1,4 +1,4 @@
-"""Topics, rights and quotas: one broker looks after all of them."""
+"""Deploy steps for topics, ACLs and quotas. One broker applies them for the whole cluster."""
 
 from __future__ import annotations
 
@@ -13,9 +13,10 @@ from strongbox.roles.common.operations import in_run, once, refuse
 
 
 def declare(wanted: Wanted, questions: Mapping[str, str]) -> None:
-    """Called by every host.
+    """Apply the declared topics, ACLs and quotas through the first broker in the run. Call on every
+    host.
 
-    :param questions: what each broker's program needs to know to ask all of them, by name.
+    :param questions: by broker name, the connection details with which it reaches all brokers.
     """
     name = next(filter(in_run, questions), None)
     if name is None:
@@ -28,11 +29,12 @@ def declare(wanted: Wanted, questions: Mapping[str, str]) -> None:
 
 
 def allow(of: str, wanted: Wanted, questions: Mapping[str, str]) -> None:
-    """Called by every host, once brokers serve.
+    """Create the ACLs that a service needs before it starts. Call on every host, once the brokers
+    serve.
 
-    :param of: who needs these rights before they start.
+    :param of: the name of the service, for messages.
     :param questions: as for `declare`.
-    :raises OperationError: when some are missing, and no broker is in the run that could give them.
+    :raises OperationError: if ACLs are missing and --limit excludes every broker.
     """
     name = next(filter(in_run, questions), "")
     if host.name == name:

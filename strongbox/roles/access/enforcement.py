@@ -1,4 +1,4 @@
-"""Keeps the revocation list and Kafka's DENY ACLs in step, and reports where they differ."""
+"""Keeps the revocation list and Kafka's DENY ACLs in sync, and reports where they differ."""
 
 from __future__ import annotations
 
@@ -31,12 +31,14 @@ from strongbox.roles.common.text import few
 
 @dataclass(frozen=True)
 class Revocations:
-    """
+    """The location of a cluster's revocation list, and the settings that affect its enforcement.
+
     :param folder: holds the revocation list.
     :param declared: the ACLs of the declaration.
     :param super_users: as declared, without ``User:``.
-    :param suspended: a takeover has plaintext ports open, so ACLs stop nobody. None are added then:
-        on old brokers that allow whatever has no ACL, one for all topics would deny everybody.
+    :param suspended: a takeover has plaintext ports open, so ACLs stop nobody. No DENY ACLs are
+        added then: on old brokers that allow access to resources without ACLs, an ACL for all
+        topics would deny everybody.
     """
 
     folder: Path
@@ -71,25 +73,27 @@ class Revocations:
 
 
 def deviations(name: str, question: str, of: Revocations) -> list[str]:
-    """Compare the list with the ACLs that broker *name* reports; return a line per difference."""
+    """Compare the revocation list with the ACLs that broker *name* reports; return a line per
+    difference.
+    """
     listed = of.load()
-    found = [
+    differences = [
         f"{listed.path}: line {number} is not a principal that can be revoked: deploys/access.py "
         "removes it"
         for number in listed.invalid
     ]
     if not of.suspended:
         acls = _acls(name, question)
-        found += [
+        differences += [
             f"{principal} is revoked, but DENY ACLs are missing in Kafka: run deploys/access.py"
             for principal in listed.unenforced(acls)
         ]
-        found += [
+        differences += [
             f"{principal} is revoked in Kafka, but missing from {listed.path}: run "
             "deploys/access.py and commit the file"
             for principal in listed.unlisted(acls, of.declared)
         ]
-    return found + of.ineffective(listed)
+    return differences + of.ineffective(listed)
 
 
 @operation()
@@ -110,7 +114,7 @@ def revocations_restored(question: str, of: Revocations, in_kafka: bool = True) 
             acls = _acls(host.name, question)
             missing, unlisted = listed.unenforced(acls), listed.unlisted(acls, of.declared)
         except OperationError:
-            # While the run is planned, brokers that it will start may still be down.
+            # During planning, brokers that the run will start may still be down.
             if state.is_executing:
                 raise
             missing = sorted(listed.principals)

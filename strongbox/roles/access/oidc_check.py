@@ -26,27 +26,33 @@ APPLICATIONS = Check(
 
 
 def judge(listed: Sequence[str], proofs: Mapping[str, Proof], unproven: Sequence[str]) -> Judgement:
-    """Compare a broker's list of principals with the declared proofs.
+    """Check that a broker's list of OIDC principals has the declared ``application_proof`` rules.
 
     :param listed: the lines of the file that TokenNames.java reads on the broker.
-    :param proofs: by OIDC listener that has applications.
-    :param unproven: a line for each listener whose declaration lacks a proof.
+    :param proofs: the declared rules, by OIDC listener that has applications.
+    :param unproven: a finding for each listener whose declaration lacks a proof.
     """
-    wrong = list(unproven)
+    findings = list(unproven)
     for listener, proof in proofs.items():
-        in_force = [line for line in listed if line.startswith(f"{listener}:proof ")]
-        if in_force != list_lines(listener, proof, "").splitlines():
-            wrong.append(
+        proof_lines = [line for line in listed if line.startswith(f"{listener}:proof ")]
+        if proof_lines != list_lines(listener, proof, "").splitlines():
+            findings.append(
                 f"{listener}: the broker's application_proof differs from the declared one: run "
                 "deploys/site.py"
             )
     entries = (line.split(" ", 2) for line in listed if line.count(" ") > 1)
-    found = {(on, name) for on, name, _ in entries if on in proofs and not name.startswith("@")}
-    seen = f"{counted(len(found), 'application')} in the broker's list for {', '.join(proofs)}"
-    return Judgement(wrong, Observed(len(found), seen))
+    applications = {
+        (on, name) for on, name, _ in entries if on in proofs and not name.startswith("@")
+    }
+    summary = (
+        f"{counted(len(applications), 'application')} in the broker's list for {', '.join(proofs)}"
+    )
+    return Judgement(findings, Observed(len(applications), summary))
 
 
 class OidcApplications(Part):
+    """Adds the check ``oidc.applications`` to brokers whose OIDC listeners have applications."""
+
     checks = (APPLICATIONS,)
 
     @property
@@ -64,6 +70,7 @@ class OidcApplications(Part):
         }
 
     def _judge(self) -> Judgement:
+        """Read the broker's list of OIDC applications and compare it with the declared proofs."""
         broker = self.here.brokers[self.here.name]
         try:
             listed = recall(question(lines, broker.applications, blank=list[str]()), self.here.name)

@@ -1,4 +1,6 @@
-"""Makes topics, rights and quotas as they are declared, and tells how they differ."""
+"""pyinfra operations that apply the declared topics, ACLs and quotas, and report the
+differences.
+"""
 
 from __future__ import annotations
 
@@ -35,14 +37,15 @@ _LONG_S = 60
 
 @dataclass(frozen=True)
 class Compared:
-    """
-    :param changes: a line for each, as `roles.access.words.changed` has them.
-    :param refused: what Kafka does not do.
-    :param kept: how many are as declared, by what they are.
-    :param others: what nobody declared and stays, the same way.
-    :param replicas: what is left to do by hand, a line for each topic.
-    :param absent: topics that are to be deleted, and are not there.
-    :param lasts_s: how long Kafka takes for partitions at least.
+    """The differences between the declared topics, ACLs and quotas and those in Kafka.
+
+    :param changes: a line for each pending change, from `roles.access.words.changed`.
+    :param refused: a line for each change that Kafka cannot make or would reject.
+    :param kept: the number of items that are already as declared, for each of `PARTS`.
+    :param others: the undeclared items that are left in place, for each of `PARTS`.
+    :param replicas: a line for each topic whose replication factor needs a partition reassignment.
+    :param absent: topics that are to be deleted but do not exist.
+    :param lasts_s: the minimum time that Kafka needs to create and delete the partitions.
     """
 
     changes: Sequence[str]
@@ -55,7 +58,7 @@ class Compared:
 
 
 class UsesNoted(Fact[Noted]):
-    """Who has used a broker or controller, as it notes in a file."""
+    """Reads the file in which a broker or controller records which clients have used it."""
 
     @override
     def command(self, file: str) -> StringCommand:
@@ -66,6 +69,7 @@ class UsesNoted(Fact[Noted]):
 
 
 def compared(name: str, question: str, wanted: Wanted) -> Compared:
+    """Have broker *name* compare Kafka's topics, ACLs and quotas with the desired state."""
     try:
         found = ask_program(inventory.get_host(name), command(question, "compare"), wanted.sent())
     except Unanswered as error:
@@ -77,7 +81,9 @@ def compared(name: str, question: str, wanted: Wanted) -> Compared:
 
 
 def asked(of: Any, question: str, step: str, declared: str = "") -> dict[str, Any]:
-    """What the program prints on that host; ``problem`` when it could not."""
+    """Run a step of the reconcile program on host *of*; return its output, or ``problem`` on
+    failure.
+    """
     try:
         return ask_program(of, command(question, step), declared)
     except Unanswered as error:
@@ -85,52 +91,54 @@ def asked(of: Any, question: str, step: str, declared: str = "") -> dict[str, An
 
 
 def in_force(of: Any, question: str) -> dict[str, Any]:
-    """Who may do what, as a broker tells that host; see `ask_program`."""
+    """Return all ACLs, quotas and SCRAM users, queried from host *of*. See `ask_program` for
+    errors.
+    """
     return ask_program(of, command(question, "look"))
 
 
 @operation()
 def access(question: str, wanted: Wanted) -> Commands:
-    """Makes topics, rights and quotas as they are declared."""
-    found = compared(host.name, question, wanted)
-    if found.refused:
-        raise OperationError("\n".join([*found.refused, "    Nothing was changed."]))
+    """Create, change and delete topics, ACLs and quotas until they are as declared."""
+    diff = compared(host.name, question, wanted)
+    if diff.refused:
+        raise OperationError("\n".join([*diff.refused, "    Nothing was changed."]))
     if showing_changes():
-        _tell(found)
-    if found.changes:
-        changing(f"{len(found.changes)} change{'s' if len(found.changes) > 1 else ''}")
-        change = command(question, "change", lock_holder(host), found.lasts_s)
+        _tell(diff)
+    if diff.changes:
+        changing(f"{len(diff.changes)} change{'s' if len(diff.changes) > 1 else ''}")
+        change = command(question, "change", lock_holder(host), diff.lasts_s)
         yield StringCommand(change, _stdin=wanted.sent())
-    if found.replicas:
+    if diff.replicas:
         yield FunctionCommand(
             stop_run, ("everything is as declared except replication factors: see above",), {}
         )
-    if not found.changes and not found.replicas:
+    if not diff.changes and not diff.replicas:
         host.noop("topics, ACLs and quotas are as declared")
 
 
 @operation()
 def allowed(question: str, wanted: Wanted) -> Commands:
-    """Gives rights that somebody needs who is about to start; none is taken away."""
+    """Add the ACLs that a service needs before it starts. Removes none."""
     try:
-        found = compared(host.name, question, wanted).changes
+        changes = compared(host.name, question, wanted).changes
     except OperationError:
-        # While the run is only planned, brokers may be down that are started before.
+        # During planning, brokers that the run starts earlier may still be down.
         if state.is_executing:
             raise
-        found = [f"{len(wanted.acls)} ACLs"]
-    if not found:
+        changes = [f"{len(wanted.acls)} ACLs"]
+    if not changes:
         host.noop("the ACLs already exist")
         return
-    changing("; ".join(found))
+    changing("; ".join(changes))
     yield StringCommand(command(question, "change", lock_holder(host)), _stdin=wanted.sent())
 
 
 def _tell(found: Compared) -> None:
     verbose = host.state.print_noop_info
     changes = found.changes if verbose else found.changes[:_SHOWN]
-    left = len(found.changes) - len(changes)
-    rest = [f"and {left} more, which -v prints"] if left else []
+    omitted = len(found.changes) - len(changes)
+    rest = [f"and {omitted} more, which -v prints"] if omitted else []
     for line in (*changes, *rest, *found.replicas):
         logger.info(f"{host.print_prefix}{line}")
     if found.lasts_s > _LONG_S:

@@ -1,4 +1,4 @@
-"""What declared topics, rights and quotas add to a host."""
+"""The access role on a host: the desired topics, ACLs and quotas, and their checks."""
 
 from __future__ import annotations
 
@@ -28,7 +28,10 @@ REVOKED = Check(
 
 
 def wanted(settings: AccessSettings, super_users: Collection[str]) -> Wanted:
-    """:param super_users: names of those who may do everything, the brokers among them."""
+    """Convert the access settings to the desired topics, ACLs and quotas.
+
+    :param super_users: the principals that bypass ACLs, including the brokers.
+    """
     return Wanted(
         topics={
             name: Topic(item.partitions or 0, item.replicas or 0, item.settings)
@@ -43,6 +46,10 @@ def wanted(settings: AccessSettings, super_users: Collection[str]) -> Wanted:
 
 
 class Access(Part):
+    """Provides the desired topics, ACLs and quotas, and checks them and the revocations against
+    Kafka.
+    """
+
     checks = (DECLARED, REVOKED)
 
     @property
@@ -55,7 +62,7 @@ class Access(Part):
 
     @property
     def in_force(self) -> Wanted:
-        """What Kafka must have: the declaration, and the DENY ACLs of the revocation list."""
+        """The declared topics, ACLs and quotas, plus the DENY ACLs of the revocation list."""
         declared = self._declared
         return replace(declared, acls=declared.acls | self.revocations.acls)
 
@@ -67,25 +74,25 @@ class Access(Part):
 
     @property
     def claims(self) -> Iterator[RoleClaim]:
-        # One broker knows of all rights.
+        # ACLs are cluster-wide, so one broker checks them.
         if not self.here.is_first_broker:
             return
         settings = self.here.node.access
         if settings != AccessSettings() or self.here.cluster.run_by_workers:
             complete = ", ".join(settings.complete) or "nothing"
-            seen = f"topics, ACLs and quotas in Kafka; declared as complete: {complete}"
-            yield RoleClaim(DECLARED, self._deviations, seen)
-        of = self.revocations
+            summary = f"topics, ACLs and quotas in Kafka; declared as complete: {complete}"
+            yield RoleClaim(DECLARED, self._deviations, summary)
+        context = self.revocations
         yield RoleClaim(
             REVOKED,
-            partial(enforcement.deviations, self.here.name, self.here.asks_brokers, of),
-            lambda: f"revoked: {few(sorted(of.load().principals)) or 'nobody'}",
+            partial(enforcement.deviations, self.here.name, self.here.asks_brokers, context),
+            lambda: f"revoked: {few(sorted(context.load().principals)) or 'nobody'}",
         )
 
     def _deviations(self) -> list[str]:
         declared = self.in_force
-        found = compared(self.here.name, self.here.asks_brokers, declared)
-        others = found.others["topics"] if "topics" in declared.complete else ()
-        own = self.here.cluster.topics_of_workers
-        undeclared = [f"- topic {topic}" for topic in others if not topic.startswith(own)]
-        return [*found.changes, *found.refused, *found.replicas, *undeclared]
+        diff = compared(self.here.name, self.here.asks_brokers, declared)
+        others = diff.others["topics"] if "topics" in declared.complete else ()
+        worker_topics = self.here.cluster.topics_of_workers
+        undeclared = [f"- topic {topic}" for topic in others if not topic.startswith(worker_topics)]
+        return [*diff.changes, *diff.refused, *diff.replicas, *undeclared]

@@ -1,6 +1,7 @@
-"""What has to change for topics, rights and quotas to be as declared. Pure, and runs on hosts too.
+"""Plans the changes that bring topics, ACLs and quotas to the declared state. Pure; runs on hosts
+too.
 
-Nothing that is not declared goes, unless the declaration says that it is complete.
+Undeclared items are removed only where the declaration is marked as complete.
 """
 
 from __future__ import annotations
@@ -15,20 +16,20 @@ from typing import Any, NamedTuple, TypeVar
 from strongbox.roles.common.brokers import BROKER_PRINCIPAL
 from strongbox.roles.common.frames import Acl, client_id
 
-# What a declaration can be complete about.
+# The values that access_complete can list.
 PARTS = ("topics", "rights", "quotas")
 CLUSTER = "kafka-cluster"
 INTERNAL = frozenset({"__consumer_offsets", "__transaction_state", "__share_group_state"})
-# Set while partitions move, and then taken out again.
+# Topic properties that are set only during a partition reassignment.
 PASSING = ("leader.replication.throttled.replicas", "follower.replication.throttled.replicas")
-# ``user``, ``client-id`` or ``ip`` with its name, which is None for all that have no own quota.
+# A quota entity: ``user``, ``client-id`` or ``ip`` with its name, which is None for the default.
 Entity = tuple[tuple[str, str | None], ...]
 Settings = Mapping[str, str | None]
 Value = TypeVar("Value", str, float)
 
 
 class Topic(NamedTuple):
-    """As declared; 0 is what brokers have as their default."""
+    """A declared topic. For partitions and replicas, 0 means the brokers' default."""
 
     partitions: int = 0
     replicas: int = 0
@@ -36,7 +37,9 @@ class Topic(NamedTuple):
 
 
 class Existing(NamedTuple):
-    """A topic that there is: brokers that have a copy of each partition, and its own settings."""
+    """A topic in Kafka: the broker IDs of each partition's replicas, and its configuration
+    overrides.
+    """
 
     replicas: Sequence[Sequence[int]]
     settings: Mapping[str, str] = {}
@@ -44,7 +47,10 @@ class Existing(NamedTuple):
 
 @dataclass(frozen=True)
 class InForce:
-    """:param controller: ``host:port`` of the broker that changes topics."""
+    """The topics, ACLs and quotas that Kafka has now.
+
+    :param controller: ``host:port`` of the broker that accepts changes to topics.
+    """
 
     topics: Mapping[str, Existing] = field(default_factory=dict)
     acls: frozenset[Acl] = frozenset()
@@ -54,11 +60,12 @@ class InForce:
 
 @dataclass(frozen=True)
 class Wanted:
-    """
-    :param complete: those of `PARTS` of which nothing else may be.
-    :param delete: topics that are to go, whatever `complete` says.
-    :param untouched: principals of brokers and super users. Rights are nothing to them, and quotas
-        that nobody declared are left alone.
+    """The topics, ACLs and quotas that Kafka should have.
+
+    :param complete: those of `PARTS` for which undeclared items are not allowed.
+    :param delete: topics to delete, regardless of `complete`.
+    :param untouched: the principals of brokers and super users. ACLs do not apply to them, and
+        their undeclared quotas are left alone.
     :param lifted: DENY ACLs to delete. Only `strongbox revoke --lift` sets it.
     """
 
@@ -78,6 +85,7 @@ class Wanted:
 
 
 def received(text: str) -> Wanted:
+    """Parse the JSON that `Wanted.sent` produces."""
     topics, acls, quotas, complete, delete, untouched, lifted = json.loads(text)
     return Wanted(
         {name: Topic(*item) for name, item in topics.items()},
@@ -92,9 +100,10 @@ def received(text: str) -> Wanted:
 
 @dataclass(frozen=True)
 class Changes:
-    """``topics`` are new ones, ``partitions`` is how many a topic is to have.
+    """The changes to make to topics, ACLs and quotas; false if there are none.
 
-    A setting or quota that is to go has no value.
+    ``topics`` and ``acls`` are created, ``old_topics`` and ``old_acls`` deleted. ``partitions`` has
+    each topic's new total. A topic property or quota with the value None is removed.
     """
 
     topics: Mapping[str, Topic]
@@ -110,27 +119,28 @@ class Changes:
 
 
 def plan(found: InForce, wanted: Wanted) -> Changes:
-    there = {name: item for name, item in wanted.topics.items() if name in found.topics}
-    whole = wanted.complete
+    """Return the changes that turn the observed topics, ACLs and quotas into the desired ones."""
+    existing = {name: item for name, item in wanted.topics.items() if name in found.topics}
+    complete = wanted.complete
     settings = {
-        name: _differing(found.topics[name].settings, item.settings, "topics" in whole)
-        for name, item in there.items()
+        name: _differing(found.topics[name].settings, item.settings, "topics" in complete)
+        for name, item in existing.items()
     }
     quotas = {
         entity: _differing(
-            found.quotas.get(entity, {}), wanted.quotas.get(entity, {}), "quotas" in whole
+            found.quotas.get(entity, {}), wanted.quotas.get(entity, {}), "quotas" in complete
         )
         for entity in sorted({*found.quotas, *wanted.quotas}, key=str)
         if entity in wanted.quotas or not of_untouched(entity, wanted)
     }
     old_acls = found.acls & wanted.lifted
-    if "rights" in whole:
+    if "rights" in complete:
         old_acls |= undeclared(found, wanted) - revoked(found.acls | wanted.acls)
     return Changes(
-        topics={name: item for name, item in wanted.topics.items() if name not in there},
+        topics={name: item for name, item in wanted.topics.items() if name not in existing},
         partitions={
             name: item.partitions
-            for name, item in there.items()
+            for name, item in existing.items()
             if item.partitions > len(found.topics[name].replicas)
         },
         settings={name: item for name, item in settings.items() if item},
@@ -142,23 +152,26 @@ def plan(found: InForce, wanted: Wanted) -> Changes:
 
 
 def lasts_s(found: InForce, wanted: Wanted, changes: Changes) -> float:
-    """How long Kafka takes to make and delete partitions when brokers, too, may have only so many
-    in a second."""
+    """Estimate the seconds that Kafka needs to create and delete the partitions in *changes*.
+
+    Returns 0 unless a ``controller_mutation_rate`` quota applies to the brokers' principal.
+    """
     count = (
         sum(item.partitions or 1 for item in changes.topics.values())
         + sum(new - len(found.topics[name].replicas) for name, new in changes.partitions.items())
         + sum(len(found.topics[name].replicas) for name in changes.old_topics)
     )
-    # The first quota that there is counts, in Kafka's order.
+    # The first matching quota applies, in Kafka's order of precedence.
     for user, client in product((BROKER_PRINCIPAL, None, ""), (client_id(), None, "")):
-        of = tuple(part for part in (("client-id", client), ("user", user)) if part[1] != "")
+        entity = tuple(part for part in (("client-id", client), ("user", user)) if part[1] != "")
         for quotas in (wanted.quotas, found.quotas):
-            if rate := quotas.get(of, {}).get("controller_mutation_rate"):
+            if rate := quotas.get(entity, {}).get("controller_mutation_rate"):
                 return count / rate
     return 0
 
 
 def undeclared(found: InForce, wanted: Wanted) -> set[Acl]:
+    """Return the ACLs in Kafka that are not declared, except those of brokers and super users."""
     return {
         item
         for item in found.acls - wanted.acls
@@ -167,25 +180,31 @@ def undeclared(found: InForce, wanted: Wanted) -> set[Acl]:
 
 
 def denials(principal: str) -> set[Acl]:
-    """By which `strongbox revoke` denies somebody everything, whatever else allows it."""
-    of = {"TOPIC": "*", "GROUP": "*", "TRANSACTIONAL_ID": "*", "CLUSTER": CLUSTER}
-    return {Acl(kind, name, "LITERAL", principal, "*", "ALL", False) for kind, name in of.items()}
+    """Return the DENY ACLs with which `strongbox revoke` blocks a principal on every resource."""
+    resources = {"TOPIC": "*", "GROUP": "*", "TRANSACTIONAL_ID": "*", "CLUSTER": CLUSTER}
+    return {
+        Acl(kind, name, "LITERAL", principal, "*", "ALL", False) for kind, name in resources.items()
+    }
 
 
 def revoked(acls: Iterable[Acl]) -> set[Acl]:
-    """The denials of those to whom everything is denied."""
-    there = {*acls}
-    each = map(denials, {acl.principal for acl in there})
-    return set().union(*(some for some in each if some <= there))
+    """Return the DENY ACLs in *acls* that together make up a complete revocation of a principal."""
+    existing = {*acls}
+    per_principal = map(denials, {acl.principal for acl in existing})
+    return set().union(*(required for required in per_principal if required <= existing))
 
 
 def of_untouched(entity: Entity, wanted: Wanted) -> bool:
+    """Return whether a quota entity names a broker's principal or a super user."""
     return any(kind == "user" and name in wanted.untouched for kind, name in entity)
 
 
 def _differing(
     found: Mapping[str, Value], wanted: Mapping[str, Value], complete: bool
 ) -> dict[str, Any]:
+    """Return the values to set. If *complete*, undeclared keys are included with None,
+    for removal.
+    """
     changed = {
         name: value
         for name, value in wanted.items()
@@ -196,7 +215,7 @@ def _differing(
 
 
 def same(one: str | float, other: str | float) -> bool:
-    """Kafka writes numbers in its own way."""
+    """Return whether two values are equal as text or as numbers, which Kafka reformats."""
     try:
         return one == other or Decimal(one) == Decimal(other)
     except InvalidOperation:
@@ -204,7 +223,7 @@ def same(one: str | float, other: str | float) -> bool:
 
 
 def refusals(found: InForce, wanted: Wanted) -> list[str]:
-    """What Kafka cannot do, with what to declare; a line for each topic."""
+    """Return an error line for each topic that is declared with fewer partitions than it has."""
     lines = []
     for name, item in sorted(wanted.topics.items()):
         count = len(found.topics[name].replicas) if name in found.topics else 0
@@ -217,9 +236,9 @@ def refusals(found: InForce, wanted: Wanted) -> list[str]:
 
 
 def other_replicas(found: InForce, wanted: Wanted) -> list[str]:
-    """Topics whose messages have to be copied; a line for each.
+    """Return a line for each topic whose replication factor differs from the declared one.
 
-    While Kafka moves a partition, it lists the old and the new replicas together.
+    During a reassignment Kafka lists the old and the new replicas together.
     """
     return [
         f"access_topics: {name} does not have {item.replicas} replicas of each partition: run "

@@ -1,4 +1,6 @@
-"""Requests that change topics, rights and quotas, and what Kafka refuses of each. Pure."""
+"""Builds the admin requests for topics, ACLs and quotas, and reads the errors in their
+responses.
+"""
 
 from __future__ import annotations
 
@@ -48,7 +50,7 @@ _ALTER_QUOTAS = Api(
 
 
 class RefusedChange(NamedTuple):
-    """``code`` is Kafka's."""
+    """A topic, ACL or quota change that Kafka rejected, with Kafka's error code and message."""
 
     item: str
     code: int
@@ -59,8 +61,9 @@ class RefusedChange(NamedTuple):
 
 
 class Step(NamedTuple):
-    """
-    :param rights: what it is about, when the answer does not name it.
+    """One encoded admin request that changes topics, ACLs or quotas.
+
+    :param rights: the ACLs in the request, because the response does not name them.
     """
 
     api: Api
@@ -68,14 +71,14 @@ class Step(NamedTuple):
     rights: Sequence[Acl] = ()
 
     def take(self, ask: Ask) -> tuple[list[RefusedChange], float]:
-        """What Kafka refuses of it, and for how many seconds it takes nothing more."""
-        found = self.api.read(ask(self.frame))
+        """Send the request. Return the rejected changes and the throttle time in seconds."""
+        response = self.api.read(ask(self.frame))
         return [
-            RefusedChange(self._name(at, item), part["error"], part["said"] or "")
-            for at, item in enumerate(found["items"])
+            RefusedChange(self._name(index, item), part["error"], part["said"] or "")
+            for index, item in enumerate(response["items"])
             for part in (item, *item.get("matches", ()))
             if part["error"]
-        ], found["delay_ms"] / 1000
+        ], response["delay_ms"] / 1000
 
     def _name(self, at: int, item: Mapping[str, Any]) -> str:
         if self.rights:
@@ -86,7 +89,7 @@ class Step(NamedTuple):
 
 
 def new_topics(topics: Mapping[str, Topic], dry: bool) -> Step:
-    """Brokers choose what is not declared."""
+    """Build a CreateTopics request. Undeclared values take the brokers' defaults."""
     return Step(CREATE_TOPICS, CREATE_TOPICS.frame(
         [(name, item.partitions or -1, item.replicas or -1, [], item.settings.items())
          for name, item in topics.items()], _TIMEOUT_MS, dry,
@@ -104,7 +107,9 @@ def no_topics(names: Sequence[str]) -> Step:
 
 
 def topic_settings(topics: Mapping[str, Settings], dry: bool) -> Step:
-    """What has no value goes back to the brokers' own."""
+    """Build a request that sets topic properties. None resets a property to the brokers'
+    default.
+    """
     return Step(ALTER_CONFIGS, alter_configs(TOPIC, topics, dry))
 
 
@@ -117,11 +122,11 @@ def _acls(api: Api, acls: Sequence[Acl]) -> Step:
 
 
 new_acls = partial(_acls, _CREATE_ACLS)
-no_acls = partial(_acls, _DELETE_ACLS)  # named exactly, though Kafka takes filters here
+no_acls = partial(_acls, _DELETE_ACLS)  # Kafka takes filters here; each matches exactly one ACL
 
 
 def new_quotas(changes: Mapping[Entity, Mapping[str, float | None]], dry: bool) -> Step:
-    """What has no value is removed."""
+    """Build an AlterClientQuotas request. A quota with the value None is removed."""
     return Step(_ALTER_QUOTAS, _ALTER_QUOTAS.frame(
         [(entity, [(name, value or 0, value is None) for name, value in values.items()])
          for entity, values in changes.items()], dry,
@@ -129,11 +134,11 @@ def new_quotas(changes: Mapping[Entity, Mapping[str, float | None]], dry: bool) 
 
 
 def quotas(ask: Ask) -> dict[Entity, dict[str, float]]:
-    """All that there are."""
+    """Fetch all client quotas, by entity."""
     return {
-        tuple(sorted((part["kind"], part["name"]) for part in of["entity"])): {
-            item["name"]: item["value"] for item in of["values"]
+        tuple(sorted((part["kind"], part["name"]) for part in entry["entity"])): {
+            item["name"]: item["value"] for item in entry["values"]
         }
-        for of in _DESCRIBE_QUOTAS(ask, [], False)["quotas"] or ()
-        if of["values"]
+        for entry in _DESCRIBE_QUOTAS(ask, [], False)["quotas"] or ()
+        if entry["values"]
     }

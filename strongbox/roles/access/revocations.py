@@ -34,7 +34,8 @@ class RevocationListError(OperatorError):
 
 @dataclass(frozen=True)
 class RevocationList:
-    """
+    """The parsed contents of ``revoked.txt``.
+
     :param principals: without ``User:``.
     :param invalid: numbers of the lines that name no principal that can be revoked.
     """
@@ -45,7 +46,7 @@ class RevocationList:
 
     @property
     def acls(self) -> frozenset[Acl]:
-        """The DENY ACLs that enforce it."""
+        """The DENY ACLs that block the listed principals."""
         return frozenset(acl for name in self.principals for acl in denials(f"User:{name}"))
 
     def unenforced(self, acls: Collection[Acl]) -> list[str]:
@@ -73,7 +74,7 @@ def denied(acls: Iterable[Acl]) -> set[str]:
 
 
 def load(folder: Path) -> RevocationList:
-    """Read the list in a cluster's CA folder. A missing file is an empty list."""
+    """Read the revocation list in a cluster's CA folder. A missing file is an empty list."""
     path = folder / FILE
     # Git stores links, and one to a secret would have it printed and committed as a principal.
     if path.is_symlink():
@@ -103,7 +104,9 @@ def load(folder: Path) -> RevocationList:
 
 
 def update(folder: Path, add: Iterable[str] = (), remove: Iterable[str] = ()) -> None:
-    """Add and remove principals, and drop invalid lines. Writes only if something changes."""
+    """Add and remove principals in the revocation list, and drop invalid lines. Writes only on a
+    change.
+    """
     before = load(folder)
     principals = before.principals.union(filter(is_revocable, add)).difference(remove)
     if principals == before.principals and not before.invalid:

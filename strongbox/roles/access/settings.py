@@ -1,4 +1,4 @@
-"""Topics, rights and quotas as they are declared."""
+"""The ``access_*`` settings: declared topics, ACLs and quotas, and their validation."""
 
 from __future__ import annotations
 
@@ -15,10 +15,10 @@ from strongbox.roles.common.aliases import RenamedValue
 from strongbox.roles.common.frames import Acl
 from strongbox.roles.common.settings import CLIENT_NAME, Names, RoleSettings, Settings, split_names
 
-# As `strongbox client` and kafka_users give them, and those of operators and hosts.
+# Names from `strongbox client` and kafka_users, and the principals of operators and hosts.
 _PRINCIPAL = re.compile(
     rf"(?!(?i:anonymous)$){CLIENT_NAME.pattern}(@operators|@cluster)?|ANONYMOUS"
-    # People's addresses, as TokenNames.java gives them.
+    # E-mail addresses of OIDC users, as TokenNames.java maps them.
     r"|[a-z0-9][a-z0-9._+'-]{0,63}@[a-z0-9-]+(\.[a-z0-9-]+)+"
 )
 _CONFIG_REFUSED = (
@@ -35,13 +35,15 @@ _ACLS = RenamedValue("rights", to="acls", keep_former=True)
 
 
 def _topic(value: object) -> object:
-    """Collect the topic's properties: those beside `partitions`, and those in a dictionary."""
+    """Move a topic's Kafka properties, written beside `partitions` or under `config`, into
+    `settings`.
+    """
     if not isinstance(value, dict):
         return value
     own = {key: item for key, item in value.items() if key in Topic.model_fields}
     settings = own.get("settings", {})
     if not isinstance(settings, dict):
-        return own  # refused for its type
+        return own  # pydantic reports the wrong type
     nested = {key: item for key, item in value.items() if key in _CONFIG_KEYS}
     settings = settings | {key: item for key, item in value.items() if key not in own | nested}
     for key, item in settings.items():
@@ -60,6 +62,7 @@ def _topic(value: object) -> object:
 
 
 def settings_of_topic(values: dict[str, str]) -> dict[str, str]:
+    """Validate a topic's Kafka properties, and return them in the form that Kafka reports."""
     for name, value in values.items():
         kafka_configs.refuse(name, _CONFIG_REFUSED)
         if found := kafka_configs.problem("topic", name, value, ("partitions", "replicas")):
@@ -68,6 +71,7 @@ def settings_of_topic(values: dict[str, str]) -> dict[str, str]:
 
 
 def _as_listed(name: str, value: str) -> str:
+    """Format a topic property's value as Kafka reports it, so that the two compare equal."""
     kind = kafka_configs.definitions("topic")[name].kind
     if kind == "list":
         return ",".join(item.strip() for item in value.split(","))
@@ -91,8 +95,11 @@ class Topic(Settings):
 
 
 class Application(Settings):
-    """``produces`` and ``consumes`` give what `kafka-cli acls` gives with ``--producer`` and
-    ``--consumer``."""
+    """The ACLs that are declared for one principal.
+
+    ``produces`` and ``consumes`` grant the same as `kafka-cli acls` with ``--producer`` and
+    ``--consumer``.
+    """
 
     produces: tuple[str, ...] = Field(
         default=(),
@@ -130,14 +137,18 @@ class Application(Settings):
 
     @model_validator(mode="after")
     def _usable(self) -> Self:
+        """Raise ValueError if any of the declared ACLs is invalid."""
         self.rights("somebody")
         return self
 
     def rights(self, name: str) -> set[Acl]:
-        """:param name: the application's; also that of its group, if it names none."""
+        """Expand the declaration into Kafka ACLs.
+
+        :param name: the principal, without ``User:``; also the default name of its consumer group.
+        """
         principal = f"User:{name}"
 
-        def some(kind: str, names: Iterable[str], *operations: str) -> Iterable[Acl]:
+        def allow_acls(kind: str, names: Iterable[str], *operations: str) -> Iterable[Acl]:
             return (
                 Acl(*words.thing(kind, item), principal, "*", operation, True)
                 for item in names
@@ -146,11 +157,11 @@ class Application(Settings):
 
         groups = (name,) if self.groups is None and self.consumes else self.groups or ()
         return {
-            *some("TOPIC", self.produces, "WRITE", "DESCRIBE", "CREATE"),
-            *some("TOPIC", self.consumes, "READ", "DESCRIBE"),
-            *some("GROUP", groups, "READ"),
-            *some("TRANSACTIONAL_ID", self.transactions, "WRITE", "DESCRIBE"),
-            *some("CLUSTER", [CLUSTER] * self.idempotent, "IDEMPOTENT_WRITE"),
+            *allow_acls("TOPIC", self.produces, "WRITE", "DESCRIBE", "CREATE"),
+            *allow_acls("TOPIC", self.consumes, "READ", "DESCRIBE"),
+            *allow_acls("GROUP", groups, "READ"),
+            *allow_acls("TRANSACTIONAL_ID", self.transactions, "WRITE", "DESCRIBE"),
+            *allow_acls("CLUSTER", [CLUSTER] * self.idempotent, "IDEMPOTENT_WRITE"),
             *(acl for text in self.may for acl in words.rights(text, principal, True)),
             *(acl for text in self.may_not for acl in words.rights(text, principal, False)),
         }
@@ -158,7 +169,7 @@ class Application(Settings):
     def also(
         self, produces: Iterable[str] = (), consumes: Iterable[str] = (), may: Iterable[str] = ()
     ) -> Application:
-        """:raises ValueError: when there is no such right or topic."""
+        """Return a copy with additional ``produces``, ``consumes`` and ``may`` entries."""
         return self.model_copy(
             update={
                 "produces": (*self.produces, *produces),
@@ -188,7 +199,7 @@ def _topics(topics: dict[str, Topic]) -> dict[str, Topic]:
 
 
 def _somebody(name: str) -> None:
-    """:raises ValueError: when nobody can have that name; a ``*`` stands for everyone."""
+    """Raise ValueError unless *name* is a valid principal, or ``*`` for everyone."""
     if name != "*" and not _PRINCIPAL.fullmatch(name):
         raise ValueError(
             f"{name[:80]!r} is not a valid principal: use a name from `strongbox client` or "
@@ -219,10 +230,10 @@ def _quotas(quotas: dict[str, dict[str, float]]) -> dict[str, dict[str, float]]:
                 "the default quota here"
             )
         _somebody(dict(words.entity(name)).get("user") or "*")
-        known = _OF_ADDRESSES if name.startswith("ip:") else _OF_USERS
+        allowed_keys = _OF_ADDRESSES if name.startswith("ip:") else _OF_USERS
         for key, value in values.items():
-            if key not in known:
-                raise ValueError(f"{name} cannot have {key[:60]!r}: use {', '.join(known)}")
+            if key not in allowed_keys:
+                raise ValueError(f"{name} cannot have {key[:60]!r}: use {', '.join(allowed_keys)}")
             if not 0 < value < float("inf"):
                 raise ValueError(
                     f"{name}: {key} must be more than 0: raise it, or remove it to declare no "
@@ -276,6 +287,9 @@ class AccessSettings(RoleSettings):
 
     @model_validator(mode="after")
     def _agree(self) -> Self:
+        """Reject an access_delete_topics entry that is invalid, internal or also in
+        access_topics.
+        """
         for name in self.delete_topics:
             if not words.TOPIC_NAME.fullmatch(name):
                 raise ValueError(
@@ -302,34 +316,34 @@ def problems(
     super_users: Collection[str],
     domains: Collection[str] = (),
 ) -> list[str]:
-    """What cannot work with the brokers that there are, one line each.
+    """Return a line for each topic or ACL entry that cannot work with this cluster's brokers.
 
-    :param copies: of a partition, when a topic says nothing else.
-    :param least: so many of them must be in sync, when a topic says nothing else.
-    :param domains: those of people who log in with a company's accounts.
+    :param copies: the default replication factor.
+    :param least: the default min.insync.replicas.
+    :param domains: the e-mail domains of the users who log in with OIDC.
     """
-    found = []
+    errors = []
     for name, topic in settings.topics.items():
         count = topic.replicas or copies
         needed = int(topic.settings.get("min.insync.replicas", least))
         if count > brokers:
-            found.append(
+            errors.append(
                 f"access_topics: {name} has {count} replicas for {brokers} brokers: declare fewer "
                 "replicas"
             )
         elif needed >= count:
-            found.append(
+            errors.append(
                 f"access_topics: {name} has {count} replicas, of which {needed} must be in sync, "
                 "so no broker could restart without refusing writes: declare more replicas, or a "
                 "lower min.insync.replicas"
             )
-    found += [
+    errors += [
         f"access_acls: {name} cannot log in: no listener's `people` have the domain {domain}: add "
         "the domain there (kafka_listeners), or remove the entry"
         for name in settings.rights
         if "." in (domain := name.partition("@")[2]) and domain not in domains
     ]
-    return found + [
+    return errors + [
         f"access_acls: {name} is a super user and bypasses ACLs: remove the entry"
         for name in sorted({*super_users} & {*settings.rights})
     ]

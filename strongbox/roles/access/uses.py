@@ -1,4 +1,6 @@
-"""Who uses a cluster, as its servers note it (`Uses.java`), and which rights that takes. Pure."""
+"""Parses the client usage that servers record (`Uses.java`), and derives the ACLs that it needs.
+Pure.
+"""
 
 from __future__ import annotations
 
@@ -13,13 +15,13 @@ from strongbox.roles.access.settings import Application
 from strongbox.roles.common.frames import CLIENT_ID, Acl
 
 ANONYMOUS = "ANONYMOUS"
-LONGEST = 250  # name that servers note as it is
+LONGEST = 250  # servers truncate longer names
 _UUID = r"[0-9a-f]{8}(-[0-9a-f]{4}){3}-[0-9a-f]{12}"
-# What clients call themselves when nobody has named them.
+# Default client IDs of common client libraries.
 _UNNAMED = re.compile(
     r"|null|producer|consumer|adminclient|rdkafka|sarama|console-.*|.*-python(-.*)?"
 )
-# Kafka grants the first to whoever may do any of the others.
+# Kafka implies each key's operation for a principal that is allowed any of its values.
 _IMPLIED = {
     "DESCRIBE": {"READ", "WRITE", "DELETE", "ALTER"},
     "DESCRIBE_CONFIGS": {"ALTER_CONFIGS"},
@@ -27,7 +29,11 @@ _IMPLIED = {
 
 
 class Use(NamedTuple):
-    """A right that was used. ``last`` is in seconds since 1970; all others are Kafka's words."""
+    """One operation that a client performed on a resource.
+
+    ``last`` is the time of the latest use, in seconds since 1970. The other fields are as Kafka
+    names them.
+    """
 
     last: int
     who: str
@@ -41,20 +47,22 @@ class Use(NamedTuple):
 
     @property
     def place(self) -> tuple[str, str, str]:
-        """Of one client."""
+        """The principal, address and client ID, which together identify one client."""
         return self.who, self.address, self.client
 
     @property
     def application(self) -> str:
-        """Whose it is: by its name, or as far as a client without one tells."""
+        """The principal, or for an anonymous client a name derived from its client ID or
+        address.
+        """
         if self.who != ANONYMOUS:
             return self.who
-        # Java's clients put the group's or transaction's name into the one that they make up.
-        made_up = re.fullmatch(r"(?:consumer|producer)-(.+?)-\d+", self.client)
-        called = re.sub(rf"-{_UUID}.*|([-_]\d+)+$", "", made_up[1] if made_up else self.client)
-        if _UNNAMED.fullmatch(called):
-            called = f"{called or 'client'}-{self.address}"
-        return re.sub(r"[^A-Za-z0-9._-]", "-", called).lstrip(".-")[:64]
+        # Java clients put the group or transactional ID into the client ID that they generate.
+        generated = re.fullmatch(r"(?:consumer|producer)-(.+?)-\d+", self.client)
+        name = re.sub(rf"-{_UUID}.*|([-_]\d+)+$", "", generated[1] if generated else self.client)
+        if _UNNAMED.fullmatch(name):
+            name = f"{name or 'client'}-{self.address}"
+        return re.sub(r"[^A-Za-z0-9._-]", "-", name).lstrip(".-")[:64]
 
 
 def when(seconds: int) -> str:
@@ -62,29 +70,35 @@ def when(seconds: int) -> str:
 
 
 class Noted(NamedTuple):
-    """:param since: when a server began to note who uses it."""
+    """The client operations that one or more servers have recorded.
+
+    :param since: when recording began, in seconds since 1970.
+    """
 
     since: int
     uses: Sequence[Use]
 
 
 def read(lines: Sequence[str]) -> Noted:
-    """:raises ValueError: when a server wrote something else."""
+    """Parse the lines of a server's usage file.
+
+    :raises ValueError: if they are malformed.
+    """
     since, *rest = lines
     split = (line.split(" ") for line in rest)
     return Noted(int(since), [Use(int(at), *map(unquote_plus, more)) for at, *more in split])
 
 
 def together(notes: Iterable[Noted]) -> Noted:
-    """What several servers have noted, since all of them do."""
-    some = [*notes]
-    return Noted(max(note.since for note in some), [use for note in some for use in note.uses])
+    """Merge the usage logs of several servers. ``since`` is when the last one began to record."""
+    logs = [*notes]
+    return Noted(max(note.since for note in logs), [use for note in logs for use in note.uses])
 
 
 def of_applications(uses: Iterable[Use], others: Collection[str]) -> list[Use]:
-    """Without those of brokers and of strongbox itself.
+    """Return the usage records without those of brokers and of strongbox itself.
 
-    :param others: principals that are no application.
+    :param others: further principals to leave out.
     """
     found = [
         use for use in uses if use.who not in others and use.client.partition(":")[0] != CLIENT_ID
@@ -94,44 +108,44 @@ def of_applications(uses: Iterable[Use], others: Collection[str]) -> list[Use]:
 
 
 def needed(name: str, uses: Iterable[Use]) -> dict[str, Any]:
-    """What `access_acls` has to say of an application that goes on with just that."""
-    done = {
+    """Return the `access_acls` entry that allows an application exactly its recorded operations."""
+    operations = {
         (use.kind, _lasting(use.name), use.operation)
         for use in uses
         if _speakable(use.kind, use.name)
     }
 
-    def of(kind: str, operation: str) -> list[str]:
+    def resources_for(kind: str, operation: str) -> list[str]:
         return sorted(
-            thing for kind_, thing, what in done
+            resource for kind_, resource, what in operations
             if (kind_, what) == (kind, operation)
         )  # fmt: skip
 
-    found = {
-        "produces": of("TOPIC", "WRITE"),
-        "consumes": of("TOPIC", "READ"),
-        "groups": of("GROUP", "READ"),
-        "transactions": of("TRANSACTIONAL_ID", "WRITE"),
+    shorthands = {
+        "produces": resources_for("TOPIC", "WRITE"),
+        "consumes": resources_for("TOPIC", "READ"),
+        "groups": resources_for("GROUP", "READ"),
+        "transactions": resources_for("TRANSACTIONAL_ID", "WRITE"),
     }
-    own_group = [name] if found["consumes"] else []
+    own_group = [name] if shorthands["consumes"] else []
     declared: dict[str, Any] = {
         key: value
-        for key, value in found.items()
+        for key, value in shorthands.items()
         if (value != own_group if key == "groups" else value)
     }
-    given = Application(**declared).rights(name)
-    left = {
+    granted = Application(**declared).rights(name)
+    required = {
         acl
-        for acl in _least(name, done)
-        if not (acl.operation == "IDEMPOTENT_WRITE" and found["produces"])
+        for acl in _least(name, operations)
+        if not (acl.operation == "IDEMPOTENT_WRITE" and shorthands["produces"])
     }
-    if more := words.spoken(left - given).get(name):
-        declared["may"] = more
+    if remaining := words.spoken(required - granted).get(name):
+        declared["may"] = remaining
     return declared
 
 
 def _least(name: str, done: Collection[tuple[str, str, str]]) -> set[Acl]:
-    """Without rights that others bring with them."""
+    """Return ALLOW ACLs for the operations in *done*, except for those that another one implies."""
     return {
         Acl(*words.thing(kind, thing), f"User:{name}", "*", operation, True)
         for kind, thing, operation in done
@@ -140,13 +154,16 @@ def _least(name: str, done: Collection[tuple[str, str, str]]) -> set[Acl]:
 
 
 def _lasting(name: str) -> str:
-    """Clients make names up with a UUID, another one at each start, and servers note only the
-    beginning of a long one."""
+    """Return the resource name, or a prefix with ``*`` if the full name cannot be relied on.
+
+    Clients generate names with a new UUID at each start, and servers truncate long names.
+    """
     beginning = re.split(_UUID, name)[0][: LONGEST - 1]
     return name if beginning in ("", name) else f"{beginning}*"
 
 
 def _speakable(kind: str, name: str) -> bool:
+    """Return whether `access_acls` can express this resource name as a literal."""
     try:
         return words.thing(kind, name)[1:] == (name, "LITERAL")
     except ValueError:
@@ -154,7 +171,9 @@ def _speakable(kind: str, name: str) -> bool:
 
 
 def refused(uses: Iterable[Use], acls: Collection[Acl]) -> dict[str, list[str]]:
-    """What was done and is allowed to nobody of that name, by who did it."""
+    """Return the ACLs that the recorded operations need and *acls* do not grant, as text by
+    principal.
+    """
     missing: dict[str, set[tuple[str, str, str]]] = {}
     for use in uses:
         if _speakable(use.kind, use.name) and not _allowed(use, acls):

@@ -1,4 +1,4 @@
-"""Rights and quotas in the words in which they are declared and shown, and changes to them.
+"""Parses and formats ACLs and quota entities as they are declared, and formats planned changes.
 
 Pure, and runs on hosts too.
 """
@@ -12,7 +12,7 @@ from ipaddress import ip_address
 from strongbox.roles.access.plan import CLUSTER, Changes, Entity, InForce, Topic
 from strongbox.roles.common.frames import Acl
 
-# What each kind of thing can be asked for. Brokers here give no delegation tokens.
+# The ACL operations of each resource type. Brokers here issue no delegation tokens.
 OPERATIONS_OF = {
     "TOPIC": "Read Write Create Describe Delete Alter DescribeConfigs AlterConfigs",
     "GROUP": "Read Describe Delete DescribeConfigs AlterConfigs",
@@ -23,12 +23,15 @@ TOPIC_NAME = re.compile(r"(?!\.{1,2}$)[A-Za-z0-9._-]{1,249}")
 _RIGHT = re.compile(
     r"([A-Za-z_]+(?: *, *[A-Za-z_]+)*) +([A-Za-z_-]+)(?: +(?!from )(.*?))?(?: +from +(\S+))?"
 )
-Thing = tuple[str, str, str]  # kind, name and pattern
+Thing = tuple[str, str, str]  # resource type, name and pattern type
 
 
 def thing(kind: str, name: str) -> Thing:
-    """A ``*`` at the end stands for all that begin so. Blanks around a name do not count, as for
-    Kafka's clients."""
+    """Return the type, name and pattern type of an ACL resource. A trailing ``*`` makes it
+    PREFIXED.
+
+    Whitespace around the name is ignored, as Kafka's clients do.
+    """
     name = name.strip()
     if kind == "TOPIC" and name != "*" and not TOPIC_NAME.fullmatch(name.removesuffix("*")):
         raise ValueError(
@@ -51,7 +54,10 @@ def thing(kind: str, name: str) -> Thing:
 
 
 def rights(text: str, principal: str, allows: bool) -> list[Acl]:
-    """:raises ValueError: with what to write."""
+    """Parse a text such as ``Read, Describe topic orders-*`` into one ACL per operation.
+
+    :raises ValueError: if the text is invalid; the message shows the correct form.
+    """
     match = _RIGHT.fullmatch(text.strip())
     kind = match[2].upper().replace("-", "_") if match else ""
     name = (match[3] if match else "") or ""
@@ -62,62 +68,70 @@ def rights(text: str, principal: str, allows: bool) -> list[Acl]:
             "OPERATION transactional-id NAME or OPERATION cluster, such as 'Read, Describe topic "
             "orders-*'"
         )
-    known = {word.lower(): word for word in ("All", *OPERATIONS_OF[kind].split())}
+    valid = {word.lower(): word for word in ("All", *OPERATIONS_OF[kind].split())}
     # `DESCRIBE_CONFIGS`, as Kafka lists it, is `DescribeConfigs`.
     operations = {word.strip().replace("_", "").lower(): word for word in match[1].split(",")}
     for plain, operation in operations.items():
-        if plain not in known:
+        if plain not in valid:
             raise ValueError(
                 f"{text[:80]!r}: {operation.strip()} is not an ACL operation for a {match[2]}: "
-                f"use {', '.join(known.values())}"
+                f"use {', '.join(valid.values())}"
             )
-    what, place = thing(kind, name or CLUSTER), _address(match[4] or "*")
-    return [Acl(*what, principal, place, _listed(known[item]), allows) for item in operations]
+    resource, address = thing(kind, name or CLUSTER), _address(match[4] or "*")
+    return [Acl(*resource, principal, address, _listed(valid[item]), allows) for item in operations]
 
 
 def _address(text: str) -> str:
-    """As Java writes it: Kafka compares addresses as text, and knows neither names nor networks."""
+    """Validate an ACL's IP address and format it as Java does.
+
+    Kafka compares addresses as text, and matches neither host names nor networks.
+    """
     if text == "*":
         return text
     try:
-        found = ip_address(text)
+        address = ip_address(text)
     except ValueError:
-        found = None
-    if found is None or "%" in text:
+        address = None
+    if address is None or "%" in text:
         raise ValueError(
             f"{text[:80]!r} after 'from' is not an IP address: write a single one in each ACL, as "
             "Kafka matches neither host names nor networks"
         )
-    if found.version == 4:
-        return str(found)
+    if address.version == 4:
+        return str(address)
     return str(
-        found.ipv4_mapped or ":".join(f"{int(part, 16):x}" for part in found.exploded.split(":"))
+        address.ipv4_mapped
+        or ":".join(f"{int(part, 16):x}" for part in address.exploded.split(":"))
     )
 
 
 def _listed(operation: str) -> str:
-    """``DescribeConfigs`` is ``DESCRIBE_CONFIGS`` in Kafka's lists."""
+    """Convert an operation such as ``DescribeConfigs`` to Kafka's ``DESCRIBE_CONFIGS``."""
     return re.sub(r"(?<=[a-z])(?=[A-Z])", "_", operation).upper()
 
 
 def spoken(acls: Iterable[Acl]) -> dict[str, list[str]]:
-    """By principal, without ``User:``; what is denied begins with ``not``."""
-    together: dict[tuple[str, bool, Thing, str], list[str]] = {}
+    """Format ACLs as they are declared, by principal without ``User:``. DENY ACLs begin with
+    ``not``.
+    """
+    grouped: dict[tuple[str, bool, Thing, str], list[str]] = {}
     for item in sorted(acls):
-        place = (item.principal, not item.allows, item[:3], item.host)
-        together.setdefault(place, []).append(item.operation.title().replace("_", ""))
-    found: dict[str, list[str]] = {}
-    for (principal, denied, (kind, name, pattern), host), operations in sorted(together.items()):
+        key = (item.principal, not item.allows, item[:3], item.host)
+        grouped.setdefault(key, []).append(item.operation.title().replace("_", ""))
+    by_principal: dict[str, list[str]] = {}
+    for (principal, denied, (kind, name, pattern), host), operations in sorted(grouped.items()):
         text = f"{', '.join(operations)} {kind.lower().replace('_', '-')}"
         text += "" if kind == "CLUSTER" else f" {name}{'*' if pattern == 'PREFIXED' else ''}"
         text += "" if host == "*" else f" from {host}"
-        found.setdefault(principal.removeprefix("User:"), []).append("not " * denied + text)
-    return found
+        by_principal.setdefault(principal.removeprefix("User:"), []).append("not " * denied + text)
+    return by_principal
 
 
 def entity(name: str) -> Entity:
-    """Whose quota it is: ``USER``, ``USER/CLIENT_ID``, ``/CLIENT_ID`` or ``ip:ADDRESS``; a ``*``
-    stands for each that has none of its own."""
+    """Parse a quota entity: ``USER``, ``USER/CLIENT_ID``, ``/CLIENT_ID`` or ``ip:ADDRESS``.
+
+    A ``*`` in place of a name means the default quota.
+    """
     if name.startswith("ip:"):
         return (("ip", _name(name[3:])),)
     user, slash, client = name.partition("/")
@@ -139,7 +153,7 @@ def entity_name(of: Entity) -> str:
 
 
 def changed(changes: Changes, found: InForce) -> list[str]:
-    """A line for each change: what comes begins with ``+``, what goes with ``-``."""
+    """Return a line for each planned change: ``+`` for an addition, ``-`` for a removal."""
     lines = [f"+ topic {name}{_details(item)}" for name, item in changes.topics.items()]
     lines += [
         f"+ topic {name}: partitions={count} in place of {len(found.topics[name].replicas)}"
@@ -148,19 +162,25 @@ def changed(changes: Changes, found: InForce) -> list[str]:
     for name, settings in changes.settings.items():
         lines += _values(f"topic {name}", settings, found.topics[name].settings)
     for sign, acls in (("+", changes.acls), ("-", changes.old_acls)):
-        lines += [f"{sign} {name}: {text}" for name, said in spoken(acls).items() for text in said]
-    for of, quotas in changes.quotas.items():
-        lines += _values(f"quota of {entity_name(of)}", quotas, found.quotas.get(of, {}))
+        lines += [
+            f"{sign} {name}: {text}"
+            for name, descriptions in spoken(acls).items()
+            for text in descriptions
+        ]
+    for quota_entity, quotas in changes.quotas.items():
+        lines += _values(
+            f"quota of {entity_name(quota_entity)}", quotas, found.quotas.get(quota_entity, {})
+        )
     return lines + [f"- topic {name}, with all its messages" for name in changes.old_topics]
 
 
 def _details(topic: Topic) -> str:
-    said = [
+    details = [
         *([f"partitions={topic.partitions}"] if topic.partitions else []),
         *([f"replicas={topic.replicas}"] if topic.replicas else []),
         *(f"{name}={value}" for name, value in topic.settings.items()),
     ]
-    return f": {', '.join(said)}" if said else ""
+    return f": {', '.join(details)}" if details else ""
 
 
 def _values(

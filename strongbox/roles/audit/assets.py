@@ -1,4 +1,4 @@
-"""The connection to the SIEM and its client certificate, for the inventory."""
+"""Lists the SIEM connection and its client certificate for the cryptographic inventory."""
 
 from __future__ import annotations
 

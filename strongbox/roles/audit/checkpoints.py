@@ -20,7 +20,10 @@ _CHECKPOINT = re.compile(
 
 
 class Checkpoint(NamedTuple):
-    """:param time: of the event, in milliseconds since 1970."""
+    """The sequence number and SHA-256 of an audit log's newest event at some time.
+
+    :param time: of the event, in milliseconds since 1970.
+    """
 
     log: str
     sequence: int

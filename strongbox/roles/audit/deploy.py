@@ -1,4 +1,4 @@
-"""Each host keeps audit records, and sends them to the company's SIEM."""
+"""Deploy steps that install and start the audit forwarder on each host."""
 
 from __future__ import annotations
 
@@ -9,6 +9,7 @@ from strongbox.roles.common.service import reload_command
 
 
 def install(node: AuditHost) -> None:
+    """Install the audit programs with their configuration and systemd units."""
     managed_paths(
         name="Audit: configuration and units",
         wanted=wanted(node),
@@ -17,6 +18,8 @@ def install(node: AuditHost) -> None:
 
 
 def send(node: AuditHost) -> None:
-    """Called when the host has its certificate."""
+    """Start the audit forwarder and remove unused TLS files. Call once the host has its
+    certificate.
+    """
     sender_runs(name="Audit: start the forwarder", node=node)
     unused_absent(name="Audit: remove unused keys and CA certificates", node=node)

@@ -1,4 +1,4 @@
-"""The checks of the audit log: whether it is written, intact, delivered and kept."""
+"""The checks of the audit log: whether it is written, intact, delivered and retained."""
 
 from __future__ import annotations
 
@@ -24,11 +24,11 @@ _MOST_BREAKS = 5
 
 
 def inspect_logs(name: str, checkpoints: Sequence[Checkpoint]) -> Trail:
-    """Ask a host about its logs, once for all checks."""
-    nothing = Trail(silent=False, waits_s=0, reason="", kept_s=None)
+    """Probe a host's audit logs. The result is cached for all checks."""
+    blank = Trail(silent=False, waits_s=0, reason="", kept_s=None)
     oldest = min((item.time for item in checkpoints), default=0)
-    asked = readings.question(trail, CONFIG, by_log(checkpoints), oldest, blank=nothing)
-    return known(recall(asked, name), "the audit log")
+    probe = readings.question(trail, CONFIG, by_log(checkpoints), oldest, blank=blank)
+    return known(recall(probe, name), "the audit log")
 
 
 def _count_events(seen: Trail) -> int:
@@ -36,44 +36,60 @@ def _count_events(seen: Trail) -> int:
 
 
 def check_written(seen: Trail, name: str, host: AuditHost) -> Judgement:
-    wrong, unit = [], host.service
+    """Check that the forwarder runs, and that the host and its service log events without
+    losses.
+    """
+    findings, unit = [], host.service
     if not known(recall(question(host), name), "the audit forwarder's state"):
-        wrong.append("host-audit.service is not running as declared: run deploys/site.py")
+        findings.append("host-audit.service is not running as declared: run deploys/site.py")
     elif seen.unlogged:
-        wrong.append(seen.unlogged)
+        findings.append(seen.unlogged)
     if seen.silent:
-        wrong.append(
+        findings.append(
             f"{unit} has written no audit event since it started, or for two periods "
             f"(audit_period_s): see journalctl -u {unit}, and check that the volume has space"
         )
-    wrong += (f"{records.describe_loss(loss)}: see `strongbox help audit`" for loss in seen.losses)
-    unclear = [f"{unit} is not running, so it writes no audit events"] if seen.is_stopped else []
+    findings += (
+        f"{records.describe_loss(loss)}: see `strongbox help audit`" for loss in seen.losses
+    )
+    unknowns = [f"{unit} is not running, so it writes no audit events"] if seen.is_stopped else []
     text = "a test event was logged, and no log reports a loss"
-    return Judgement(wrong, Observed(_count_events(seen), text), unclear)
+    return Judgement(findings, Observed(_count_events(seen), text), unknowns)
 
 
 def check_chains(seen: Trail, checkpoints: Sequence[Checkpoint], host: AuditHost) -> Judgement:
-    """The evidence of a pass holds the checkpoints for the next report."""
-    wrong, unclear, evidence = [], [], []
+    """Check that the hash chains are unbroken and contain the previous report's checkpoints.
+
+    The evidence text of a pass holds the checkpoints for the next report.
+    """
+    findings, unknowns, evidence = [], [], []
     for unit, log in seen.chains.items():
         if log.strange:
-            wrong.append(f"{unit}: {counted(log.strange, 'line')} of its log are not audit events")
+            findings.append(
+                f"{unit}: {counted(log.strange, 'line')} of its log are not audit events"
+            )
         if not log.servers:
-            unclear.append(f"{unit} has no audit events")
+            unknowns.append(f"{unit} has no audit events")
         for server in log.servers:
-            wrong += (f"{server.name}: {line}" for line in records.breaks(server)[:_MOST_BREAKS])
+            findings += (f"{server.name}: {line}" for line in records.breaks(server)[:_MOST_BREAKS])
             end = "contain the" if server.compared == MATCHES else "were not compared with a"
             evidence.append(
                 f"{counted(server.count, 'event')} {end} checkpoint of an earlier report; "
                 f"{format_checkpoint(server)}"
             )
-    if not unclear:  # a closed volume shows no events, and its checkpoints stay for the next report
-        wrong += _not_contained(seen, checkpoints, host.settings.keep_days)
-    return Judgement(wrong, Observed(_count_events(seen), ". ".join(evidence)), unclear)
+    if (
+        not unknowns
+    ):  # a closed volume shows no events, and its checkpoints stay for the next report
+        findings += _not_contained(seen, checkpoints, host.settings.keep_days)
+    return Judgement(findings, Observed(_count_events(seen), ". ".join(evidence)), unknowns)
 
 
 def _not_contained(seen: Trail, checkpoints: Sequence[Checkpoint], keep_days: int) -> list[str]:
-    """A rewritten chain, with higher numbers or another name, is unbroken too."""
+    """Return a finding for each checkpoint within the retention period that no log contains.
+
+    This detects a chain that was rewritten with higher sequence numbers or another name, which is
+    unbroken in itself.
+    """
     servers = (server for log in seen.chains.values() for server in log.servers)
     compared = {server.compared_as for server in servers if server.compared != BEGINS_AFTER}
     expired_ms = (time.time() - keep_days * _DAY_S) * 1000
@@ -87,6 +103,7 @@ def _not_contained(seen: Trail, checkpoints: Sequence[Checkpoint], keep_days: in
 
 
 def check_sent(seen: Trail, host: AuditHost) -> Judgement:
+    """Check that no event has waited longer than `LATE_S` for delivery to the SIEM."""
     late = (
         f"an audit event from {seen.waits_s / 60:.0f} minutes ago has not been delivered: "
         f"{seen.reason or 'see journalctl -u host-audit'}"
@@ -96,10 +113,10 @@ def check_sent(seen: Trail, host: AuditHost) -> Judgement:
 
 
 def check_arrival(name: str, host: AuditHost) -> Judgement:
-    """Log a test event, and follow it to the SIEM."""
+    """Log a test event on the host, and check that it reaches the SIEM."""
     mark, siem = new_mark(), host.settings.siem
-    asked = readings.question(arrives, CONFIG, mark, _ARRIVES_S, blank="no test event was logged")
-    if problem := known(recall(asked, name), "the delivery status of the test event"):
+    probe = readings.question(arrives, CONFIG, mark, _ARRIVES_S, blank="no test event was logged")
+    if problem := known(recall(probe, name), "the delivery status of the test event"):
         return Judgement([problem], "")
     if host.settings.found:
         found = Observed(1, f"audit_found finds the test event that was sent to {siem}")
@@ -113,23 +130,27 @@ def check_arrival(name: str, host: AuditHost) -> Judgement:
 
 
 def _unfound(command: Sequence[str], mark: str) -> list[str]:
-    """A SIEM may take a while until it finds what it has, and its command fail until then."""
-    words = tuple(word.replace("{id}", mark) for word in command)
-    ends, failed = time.monotonic() + _FOUND_S, ""
-    while time.monotonic() < ends:
+    """Poll the ``audit_found`` command until it finds the test event; return a finding on timeout.
+
+    A SIEM may take a while to index an event, and the command may fail until then.
+    """
+    argv = tuple(word.replace("{id}", mark) for word in command)
+    deadline, last_error = time.monotonic() + _FOUND_S, ""
+    while time.monotonic() < deadline:
         try:
-            if mark.encode() in from_command(words, "audit_found"):
+            if mark.encode() in from_command(argv, "audit_found"):
                 return []
-            failed = ""
+            last_error = ""
         except SecretError as error:
-            failed = str(error)
+            last_error = str(error)
         time.sleep(_ASKS_S)
-    if failed:
-        raise CouldNotLook(failed)
+    if last_error:
+        raise CouldNotLook(last_error)
     return [f"the test event {mark} was sent, but audit_found does not find it in the SIEM"]
 
 
 def check_kept(seen: Trail, host: AuditHost) -> Judgement:
+    """Check that the audit log has had space for the declared retention period."""
     kept_s, days = seen.kept_s, host.settings.keep_days
     if kept_s is not None and kept_s <= (days - 1) * _DAY_S:
         short = (

@@ -129,7 +129,7 @@ def _in_value(value: Any) -> Iterator[Event]:
         for item in value:
             yield from _in_value(item)
     elif is_event(value):
-        # Its own message can quote a forged event, which cannot have the same hash in it.
+        # An event's message can quote a forged event, but that cannot contain the same hash.
         same = (it for it in _in_fields(value) if it.fields["unmapped"] == value["unmapped"])
         yield next(same, None) or _reconstruct(value)
     elif isinstance(value, dict):
@@ -140,13 +140,14 @@ def _in_fields(fields: Mapping[str, Any]) -> list[Event]:
     """Return the events in the first field that has any."""
     keys = sorted(fields, key=lambda key: key not in _ORIGINAL)
     if "class_uid" in fields and not is_event(fields):
-        # Parsed into columns, an event has a message that a local user may have written.
+        # If the event was parsed into columns, skip its own fields: a local user may have written
+        # its message.
         keys = [key for key in keys if key not in _WRITTEN]
     return next(filter(None, ([*_in_value(fields[key])] for key in keys)), [])
 
 
 def _reconstruct(parsed: Fields) -> Event:
-    """Serialize a parsed event as its writer does."""
+    """Serialize a parsed event as its writer does, to recover the text that was hashed."""
     fields = {key: value for key, value in parsed.items() if key in _WRITTEN}
     # Earlier releases did not sort the keys of host events.
     is_sorted = "cursor" not in fields["unmapped"] or "log_name" in fields["metadata"]

@@ -1,5 +1,7 @@
-"""What lies on a host that keeps audit records and sends them on. Pure, but for two files on the
-operator's machine."""
+"""Renders the audit forwarder's files for a host: programs, configuration, units and certificates.
+
+Pure, except that it reads ``audit_identity`` and ``audit_siem_ca_file`` on the operator's machine.
+"""
 
 from __future__ import annotations
 
@@ -26,7 +28,7 @@ PROGRAMS = {
     "keep": "/usr/local/lib/strongbox-audit-keep.py",
 }
 CONFIG = f"/etc/strongbox/{UNIT}.json"
-#: Whom it trusts to sign the receiver's certificate.
+#: The CA certificates that verify the SIEM.
 TRUSTED = f"/etc/strongbox/{UNIT}.pem"
 _UNITS = [f"{UNIT}.service", f"{UNIT}-keep.service", f"{UNIT}-keep.timer"]
 PATHS = (*PROGRAMS.values(), CONFIG, *(f"/etc/systemd/system/{name}" for name in _UNITS))
@@ -36,13 +38,14 @@ _TEMPLATES = templates(_HERE / "templates")
 
 @dataclass(frozen=True)
 class AuditHost:
-    """
-    :param service: the host's, whose group the sender has.
-    :param root: its folder, on an encrypted volume if there is one.
-    :param mounts: mount points without which nothing is sent.
-    :param records: folder of the service's own; empty when it writes none.
-    :param told: folder of what the host's metrics are told; empty when it shows none.
-    :param rules: what is masked in the host's own records.
+    """The settings and paths from which a host's audit files are rendered.
+
+    :param service: the host's service. The forwarder runs with its group.
+    :param root: the service's folder, on an encrypted volume if there is one.
+    :param mounts: the mount points that the forwarder requires.
+    :param records: the folder of the service's audit log; empty if the service writes none.
+    :param told: the folder for node_exporter's text files; empty if the host exports no metrics.
+    :param rules: the redaction rules for the host's own events.
     """
 
     settings: AuditSettings
@@ -56,22 +59,27 @@ class AuditHost:
 
     @property
     def own(self) -> str:
-        """Of the host's own records, and of the place up to which all have arrived. Nothing in the
-        service's folder belongs to anybody else."""
+        """The folder of the host's own audit log and of the delivery offsets.
+
+        It is outside the service's folder, in which no other user may own files.
+        """
         return f"{Path(self.root).parent}/{UNIT}"
 
     @property
     def shown(self) -> str:
-        """Folder of what it shows the receiver."""
+        """The folder of the client certificate that the forwarder presents to the SIEM."""
         return f"{self.root}/{UNIT}-tls"
 
 
 def store(root: str) -> str:
-    """Base of the key store of what sends records, in the service's folder."""
+    """Return the path, without extension, of the forwarder's keystore in the service's folder
+    *root*.
+    """
     return f"{root}/{UNIT}-tls/sender"
 
 
 def company_identity(host: AuditHost) -> str:
+    """Return the host's path for the key and certificate from ``audit_identity``."""
     return f"{host.shown}/company.pem"
 
 
@@ -82,26 +90,26 @@ def company_certificate(host: AuditHost) -> x509.Certificate:
 
 
 def unused(host: AuditHost) -> list[str]:
-    """What the host still has of other settings: keys that nobody shows, and authorities."""
-    own, settings = store(host.root), host.settings
-    found = [] if settings.siem_authority else [TRUSTED]
+    """Return the paths of keys and CA certificates that the current settings do not use."""
+    store_path, settings = store(host.root), host.settings
+    paths = [] if settings.siem_authority else [TRUSTED]
     if not settings.siem:
-        return [*found, host.shown]
+        return [*paths, host.shown]
     if settings.identity:
-        return [*found, f"{own}.pem", f"{own}-trust.pem"]
-    return [*found, company_identity(host)]
+        return [*paths, f"{store_path}.pem", f"{store_path}-trust.pem"]
+    return [*paths, company_identity(host)]
 
 
 def directories(host: AuditHost) -> list[ManagedDirectory]:
-    shown = ManagedDirectory(host.shown, "root", host.service, "750")
+    tls_directory = ManagedDirectory(host.shown, "root", host.service, "750")
     return [
         ManagedDirectory(host.own, UNIT, UNIT, "750"),
-        *([shown] if host.settings.siem else []),
+        *([tls_directory] if host.settings.siem else []),
     ]
 
 
 def problems(settings: AuditSettings, hostname: str) -> list[str]:
-    """Files on the operator's machine that cannot be used, one line each."""
+    """Return a line for each unusable SIEM certificate or CA file on the operator's machine."""
     found = []
     for given, read in (
         (settings.siem_authority, _authorities),
@@ -116,12 +124,18 @@ def problems(settings: AuditSettings, hostname: str) -> list[str]:
 
 
 def wanted(host: AuditHost) -> list[ManagedFile]:
+    """Return the programs, certificates, configuration and units of the audit log for a host.
+
+    :raises SettingsError: if a file on the operator's machine cannot be used.
     """
-    :raises SettingsError: when a file on the operator's machine cannot be used.
-    """
-    words = {**vars(host), "own": host.own, "config": CONFIG, "receiver": host.settings.siem}
-    words |= {"program": PROGRAMS["forward"], "keeper": PROGRAMS["keep"]}
-    found = [
+    template_vars = {
+        **vars(host),
+        "own": host.own,
+        "config": CONFIG,
+        "receiver": host.settings.siem,
+    }
+    template_vars |= {"program": PROGRAMS["forward"], "keeper": PROGRAMS["keep"]}
+    managed = [
         ManagedFile(path, program(_HERE / f"host/{name}.py").encode(), "root", "root", "644")
         for name, path in PROGRAMS.items()
     ]
@@ -129,15 +143,15 @@ def wanted(host: AuditHost) -> list[ManagedFile]:
     if host.settings.siem and host.settings.identity:
         identity = company_identity(host)
         content = _identity(host.settings.identity.replace("{host}", host.hostname))
-        found.append(ManagedFile(identity, content, "root", host.service, "640", secret=True))
+        managed.append(ManagedFile(identity, content, "root", host.service, "640", secret=True))
     if host.settings.siem_authority:
         content = _authorities(host.settings.siem_authority)
-        found.append(ManagedFile(TRUSTED, content, "root", "root", "644"))
-    found.append(ManagedFile(CONFIG, _config(host, identity), "root", "root", "644"))
-    return found + [
+        managed.append(ManagedFile(TRUSTED, content, "root", "root", "644"))
+    managed.append(ManagedFile(CONFIG, _config(host, identity), "root", "root", "644"))
+    return managed + [
         ManagedFile(
             f"/etc/systemd/system/{name}",
-            _TEMPLATES.get_template(f"{name}.j2").render(words).encode(),
+            _TEMPLATES.get_template(f"{name}.j2").render(template_vars).encode(),
             "root", "root", "644",
         )
         for name in _UNITS
@@ -145,16 +159,16 @@ def wanted(host: AuditHost) -> list[ManagedFile]:
 
 
 def _config(host: AuditHost, identity: str) -> bytes:
-    kind, _, place = host.settings.siem.partition("://")
-    name, _, port = place.partition(":")
-    own = {host.service: host.records} if host.records else {}
+    kind, _, address = host.settings.siem.partition("://")
+    name, _, port = address.partition(":")
+    service_folders = {host.service: host.records} if host.records else {}
     data = {
         "host": host.hostname,
         "unit": host.service,
         "receiver": {"kind": kind, "host": name, "port": int(port)} if kind else None,
         "trusted": TRUSTED if host.settings.siem_authority else "",
         "identity": identity,
-        "folders": {**own, "host": host.own},
+        "folders": {**service_folders, "host": host.own},
         "places": f"{host.own}/places",
         "keep": {"days": host.settings.keep_days, "gib": host.settings.keep_gib},
         "period_s": host.settings.period_s,
@@ -168,7 +182,8 @@ def _identity(file: str) -> bytes:
     path = Path(file).expanduser()
     try:
         content = from_file(path, "audit_identity: the")
-        # Whether key and certificate belong together; one with a password would ask for it.
+        # Checks that key and certificate match. The empty password prevents a prompt for an
+        # encrypted key.
         ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT).load_cert_chain(path, password="")
     except SecretError as error:
         raise SettingsError(str(error)) from None

@@ -1,4 +1,6 @@
-"""Whether the certificate in ``audit_identity`` would also be accepted as a server's."""
+"""Finds out whether the client certificate in ``audit_identity`` is also a valid server
+certificate.
+"""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Has what sends audit records run as declared."""
+"""pyinfra operations that start the audit forwarder and remove its unused TLS files."""
 
 from __future__ import annotations
 
@@ -17,39 +17,37 @@ from strongbox.roles.common.service import BESIDE_S, start_commands
 
 
 def question(node: AuditHost) -> Question[bool]:
-    """Whether it runs as its files say."""
+    """Return a probe for whether the audit forwarder is running with its current files."""
     return readings.question(sends, UNIT, [item.path for item in wanted(node)], blank=False)
 
 
 @operation()
 def sender_runs(node: AuditHost) -> Commands:
-    """
-    Has it run as declared, now and whenever the service does.
+    """Enable and restart the audit forwarder, unless it is already running with its current files.
 
-    + node: names the receiver
+    + node: the host's audit settings and paths
     """
     files = wanted(node)
-    # While the run is planned they are still to be written.
+    # During planning, the new files have not been written yet.
     is_new = any(step.write for step in plan_paths(files, observed([it.path for it in files])))
     if settled(question(node), "the audit forwarder's state", lambda runs: not runs) and not is_new:
         host.noop("the audit forwarder is running")
         return
-    to = node.settings.siem
-    changing(f"forward audit events to {to}" if to else "keep audit events on the host")
+    siem = node.settings.siem
+    changing(f"forward audit events to {siem}" if siem else "keep audit events on the host")
     ready = f"systemctl is-active --quiet {UNIT}"
     yield from start_commands(UNIT, "restart", ready, BESIDE_S, f"see journalctl -u {UNIT}")
 
 
 @operation()
 def unused_absent(node: AuditHost) -> Commands:
-    """
-    Removes keys and authorities that other settings have left, once nothing uses them.
+    """Remove the forwarder's keys and CA certificates that only earlier settings used.
 
-    + node: names what is used
+    + node: the host's audit settings and paths
     """
     paths = unused(node)
-    seen = observed(paths)
-    old = [path for path in paths if seen[path].kind is not Kind.ABSENT]
+    states = observed(paths)
+    old = [path for path in paths if states[path].kind is not Kind.ABSENT]
     if not old:
         host.noop("no unused keys or CA certificates")
         return

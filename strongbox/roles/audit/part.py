@@ -1,4 +1,4 @@
-"""What the audit trail adds to a host."""
+"""The audit role on a host: its account, files, keystore, probes and checks."""
 
 from __future__ import annotations
 
@@ -55,6 +55,8 @@ IDENTITY = Check(
 
 
 class Audit(Part):
+    """Installs and starts a host's audit log and forwarder, and declares their checks."""
+
     checks = (WRITTEN, CHAIN, SENT, ARRIVES, KEPT, IDENTITY)
 
     @cached_property
@@ -83,14 +85,16 @@ class Audit(Part):
 
     @property
     def _may_share_ca(self) -> bool:
-        """Whether both the forwarder's and the brokers' certificates come from outside."""
+        """Whether both the forwarder's and the brokers' certificates come from external CAs."""
         node = self.here.node
         return (
             bool(node.audit.siem and node.audit.identity) and node.tls.client_issuer == "external"
         )
 
     def _impersonates(self) -> list[str]:
-        """Report the brokers' SANs for which the forwarder's certificate is a valid server's."""
+        """Return a finding if the forwarder's certificate is a valid server certificate for a
+        broker's SAN.
+        """
         specs = [
             store.spec
             for name in self.here.brokers
@@ -108,7 +112,7 @@ class Audit(Part):
 
     @property
     def packages(self) -> Iterable[str]:
-        """Whom a host trusts that is told of no authority."""
+        """The system's CA certificates, if a SIEM is declared without ``audit_siem_ca_file``."""
         settings = self.here.node.audit
         return (Need.CERTIFICATES,) if settings.siem and not settings.siem_authority else ()
 

@@ -64,23 +64,23 @@ def rows(lines: Iterable[str]) -> list[Row]:
 
 
 def checked(server: Server) -> list[str]:
-    """Return the result of checking one chain, as lines."""
-    said = f"{server.name}: {server.count:,} events, {utc(server.first)} to {utc(server.last)}"
+    """Format the result of verifying one hash chain as lines of text."""
+    heading = f"{server.name}: {server.count:,} events, {utc(server.first)} to {utc(server.last)}"
     lost = [f"{server.lost:,} lost"] if server.lost else []
     if server.is_intact:
         end = "end not proven"
         if server.compared == MATCHES:
             end = f"proven up to event {server.checkpoint} of {server.newest[0]}"
-        return [", ".join([said, "hash chain intact", end, *lost])]
+        return [", ".join([heading, "hash chain intact", end, *lost])]
     if server.is_reformatted:
-        return [", ".join([f"{said}: could not be checked", *lost])]
+        return [", ".join([f"{heading}: could not be checked", *lost])]
     details = (f"  {line}" for line in breaks(server))
-    return [", ".join([f"{said}: CHANGED OR MISSING", *lost]), *details]
+    return [", ".join([f"{heading}: CHANGED OR MISSING", *lost]), *details]
 
 
 def breaks(server: Server) -> list[str]:
-    """Describe each break in a chain."""
-    found = [
+    """Return a line for each break in a hash chain, and for a mismatch with its checkpoint."""
+    descriptions = [
         f"{where} event {sequence} at {utc(at)}: {what}"
         for events, where, what in (
             (server.broken, "before", "an event was changed or removed"),
@@ -90,13 +90,13 @@ def breaks(server: Server) -> list[str]:
         for at, sequence in events
     ]
     if server.compared == DIFFERS:
-        found.append(f"event {server.checkpoint} differs from the checkpoint")
+        descriptions.append(f"event {server.checkpoint} differs from the checkpoint")
     if server.compared == ENDS_BEFORE:
-        found.append(
+        descriptions.append(
             f"the chain ends with event {server.newest[0]}, before the checkpoint at event "
             f"{server.checkpoint}"
         )
-    return found
+    return descriptions
 
 
 def describe_loss(loss: Loss) -> str:
@@ -107,38 +107,42 @@ def describe_loss(loss: Loss) -> str:
 
 
 def utc(time: int) -> str:
-    """Format milliseconds since 1970."""
+    """Format milliseconds since 1970 as a UTC date and time."""
     return f"{datetime.datetime.fromtimestamp(time / 1000, datetime.UTC):%Y-%m-%d %H:%M:%S}"
 
 
 def _who(record: dict[str, Any]) -> str:
-    user, by = principal_of(record), person(record)
-    return f"{by} as {user}" if by and user and by != user else by or user
+    user, operator = principal_of(record), person(record)
+    return f"{operator} as {user}" if operator and user and operator != user else operator or user
 
 
 def _what(record: dict[str, Any]) -> str:
     kind, activity = record["class_uid"], record["activity_id"]
     refused = "refused: " if record["status_id"] == 2 else ""
     if kind == 6002:
-        said = str(record.get("message", ""))
-        return said if activity not in _LIFE else f"{_LIFE[activity]}{f': {said}' if said else ''}"
+        message = str(record.get("message", ""))
+        return (
+            message
+            if activity not in _LIFE
+            else f"{_LIFE[activity]}{f': {message}' if message else ''}"
+        )
     if kind == 3002:
-        why = f": {record['status_detail']}" if "status_detail" in record else ""
-        done = f"{refused}login{why}" if refused else "logged in"
+        detail = f": {record['status_detail']}" if "status_detail" in record else ""
+        action = f"{refused}login{detail}" if refused else "logged in"
     elif kind == 6003 and "api" in record:
         operation = str(record["api"].get("operation", ""))
-        done = f"{refused}{operation if refused else _DONE.get(operation, operation)} "
-        done += _things(record.get("resources", []))
+        action = f"{refused}{operation if refused else _DONE.get(operation, operation)} "
+        action += _things(record.get("resources", []))
         if deploy := record["unmapped"].get("deploy"):
-            done += f" (by {deploy})"
+            action += f" (by {deploy})"
     else:
-        done = f"{refused}{record.get('message', kind)}"
+        action = f"{refused}{record.get('message', kind)}"
     count = record.get("count", 1)
-    return f"{done.strip()} ({count:,} times)" if count > 1 and kind != 1007 else done.strip()
+    return f"{action.strip()} ({count:,} times)" if count > 1 and kind != 1007 else action.strip()
 
 
 def _things(resources: Sequence[dict[str, Any]]) -> str:
-    """Such as ``topic a, b; group c``."""
+    """Format an event's resources by type, such as ``topic a, b; group c``."""
     kinds: dict[str, list[str]] = {}
     for item in resources:
         kinds.setdefault(str(item.get("type", "")), []).append(str(item.get("name", "")))

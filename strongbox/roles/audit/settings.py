@@ -1,4 +1,4 @@
-"""Settings of the audit trail: what is recorded, how long it is kept, and who gets it."""
+"""The ``audit_*`` settings: which events are logged, their retention, and the SIEM."""
 
 from __future__ import annotations
 
@@ -30,7 +30,7 @@ def _search(words: tuple[str, ...]) -> tuple[str, ...]:
 
 
 def _words(value: object) -> object:
-    """None is a command as well."""
+    """Split a command into arguments. An empty value is allowed, and means no command."""
     return () if value in ("", (), []) else command_words(value)
 
 
@@ -86,5 +86,5 @@ class AuditSettings(RoleSettings):
 
     @property
     def signed_here(self) -> bool:
-        """Whether the cluster signs what its hosts show the receiver."""
+        """Whether the forwarder presents a certificate from the ``cluster`` CA to the SIEM."""
         return bool(self.siem and not self.identity)

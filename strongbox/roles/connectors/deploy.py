@@ -1,4 +1,4 @@
-"""Connectors: one worker looks after all of them, and each has their secrets."""
+"""Deploy steps for connectors. Every worker gets the secrets; one applies the configurations."""
 
 from __future__ import annotations
 
@@ -20,40 +20,43 @@ from strongbox.roles.connectors.operations import (
 
 
 def declare(workers: Mapping[str, Question], group: str, read: Callable[[], Declared]) -> None:
-    """Called by every host.
+    """Distribute the connectors' secrets, apply their configurations, and remove old secrets.
 
-    :param workers: what each one's program needs to know, by name.
-    :param group: that can read connectors' secrets.
-    :param read: what is declared, with the secrets from the operator's machine.
+    Call on every host.
+
+    :param workers: by worker name, the details with which its program reaches the REST API.
+    :param group: the Unix group that may read the secrets.
+    :param read: returns the declared connectors, with the secrets from the operator's machine.
     """
     if not workers:
         raise refuse("the inventory has no Kafka Connect workers: add hosts to the group connect")
-    if left := [name for name in workers if not in_run(name)]:
+    if excluded := [name for name in workers if not in_run(name)]:
         raise refuse(
-            f"--limit leaves out {', '.join(left)}, but every worker needs all secrets: run "
+            f"--limit leaves out {', '.join(excluded)}, but every worker needs all secrets: run "
             "without --limit"
         )
     declared = once("declared connectors", read)
     first = next(iter(workers))
-    found = once("connectors", lambda: compared(first, workers[first], declared))
-    if found["refused"]:
-        raise OperationError("\n".join([*found["refused"], "    Nothing was changed."]))
+    diff = once("connectors", lambda: compared(first, workers[first], declared))
+    if diff["refused"]:
+        raise OperationError("\n".join([*diff["refused"], "    Nothing was changed."]))
     if host.name in workers:
         folder = workers[host.name].secrets
         secrets(name="Connectors: secrets", folder=folder, group=group, declared=declared)
     barrier(name="wait for all hosts: secrets are in place", label="secrets are in place")
     if host.name == first:
-        # Only now, so that no key is on record that a refused or killed run took with it.
+        # Record the keys only once the workers have them: a refused or killed run would lose a
+        # recorded key.
         recorded_keys(name="Connectors: signing keys", declared=declared)
         connectors(
             name="Connectors: configuration",
             question=workers[first],
             declared=declared,
-            found=found,
+            found=diff,
         )
     barrier(name="wait for all hosts: connectors run", label="connectors run")
     if host.name in workers:
         old_secrets(
             name="Connectors: remove old secrets", folder=folder, group=group,
-            numbers=declared.numbers, stay=found["others"],
+            numbers=declared.numbers, stay=diff["others"],
         )  # fmt: skip

@@ -1,4 +1,6 @@
-"""A declared connector in Connect's words, and what it needs to be allowed in Kafka. Pure."""
+"""Renders a declared connector as a Connect configuration, and lists the ACLs that it
+needs. Pure.
+"""
 
 from __future__ import annotations
 
@@ -17,13 +19,13 @@ _JSON = "org.apache.kafka.connect.json.JsonConverter"
 
 @dataclass(frozen=True)
 class Workers:
-    """What connectors have to know of theirs.
+    """The properties of a Connect cluster that its connectors' configurations depend on.
 
-    :param group: in Kafka.
-    :param secrets: folder on each of them.
-    :param stores: a connector's key store and truststore.
-    :param store_type: of these, as Kafka's clients name it.
-    :param brokers: ``host:port`` of each, at the listener that connectors use.
+    :param group: the workers' group.id.
+    :param secrets: the folder of connector secrets on each worker.
+    :param stores: returns the paths of a connector's keystore and truststore.
+    :param store_type: the type of these stores, as Kafka's clients name it.
+    :param brokers: ``host:port`` of each broker, at the listener that connectors use.
     :param broker_names: other host names and addresses of the brokers.
     """
 
@@ -45,34 +47,43 @@ class Workers:
         }
 
     def _own_clients(self, name: str, item: Connector) -> dict[str, str]:
-        """Return the TLS properties of the clients that the connector creates itself, unless they
-        are declared, or the client connects to another cluster."""
-        ours = {*self.broker_names, *map(_host_of, self.brokers)}
+        """Return the TLS properties for the Kafka clients that the connector creates itself.
+
+        Skips a client that declares its own security.protocol or connects to another cluster.
+        """
+        broker_hosts = {*self.broker_names, *map(_host_of, self.brokers)}
         tls = {
             "security.protocol": "SSL",
             "ssl.engine.factory.class": "strongbox.RenewedTls",
             **self.store_properties(name),
         }
-        found: dict[str, str] = {}
+        properties: dict[str, str] = {}
         for prefix, bootstrap in implied.clients(item).items():
             servers = item.settings.get(bootstrap, ",".join(self.brokers))
-            is_here = bootstrap not in item.secrets and ours & {*map(_host_of, servers.split(","))}
-            if is_here and f"{prefix}security.protocol" not in {*item.settings, *item.secrets}:
-                found |= {bootstrap: servers} | {prefix + key: it for key, it in tls.items()}
-        return found
+            is_this_cluster = bootstrap not in item.secrets and broker_hosts & {
+                *map(_host_of, servers.split(","))
+            }
+            if is_this_cluster and f"{prefix}security.protocol" not in {
+                *item.settings,
+                *item.secrets,
+            }:
+                properties |= {bootstrap: servers} | {prefix + key: it for key, it in tls.items()}
+        return properties
 
     def folder(self, name: str, number: int) -> str:
-        """Of a connector's secrets, by their number."""
+        """Return the folder on a worker that holds version *number* of a connector's secrets."""
         return f"{self.secrets}/{name}/{number}"
 
     def config(
         self, name: str, item: Connector, number: int, messages: Mapping[str, str]
     ) -> dict[str, str]:
-        """
-        :param messages: settings of message encryption.
+        """Return a connector's configuration for the Connect REST API.
+
+        :param number: the version of its secrets.
+        :param messages: the properties for message encryption.
         """
         keys, trusted = self.stores(name)
-        found = {
+        properties = {
             "name": name,
             "connector.class": item.class_name,
             "tasks.max": str(item.tasks),
@@ -80,25 +91,28 @@ class Workers:
             **{f"{client}.override.ssl.truststore.location": trusted for client in _CLIENTS},
         }
         if not item.is_sink:
-            found |= {
-                # Who may write there can change the place of each connector that has its own there.
+            properties |= {
+                # A topic for each source: write access to a shared one would let it change other
+                # connectors' offsets.
                 "offsets.storage.topic": offsets(self.group, name),
-                # As many as brokers give to any topic.
+                # Use the brokers' defaults.
                 "topic.creation.default.partitions": "-1",
                 "topic.creation.default.replication.factor": "-1",
             }
         elif not item.settings.keys() & {"topics", "topics.regex"}:
-            found |= _topics(item.consumes)
+            properties |= _topics(item.consumes)
         if item.encrypted:
-            found["value.converter"] = _CONVERTER
-            told = {"strongbox.converter": _JSON, **messages}
-            found |= {f"value.converter.{key}": value for key, value in told.items()}
+            properties["value.converter"] = _CONVERTER
+            converter_settings = {"strongbox.converter": _JSON, **messages}
+            properties |= {
+                f"value.converter.{key}": value for key, value in converter_settings.items()
+            }
         folder = self.folder(name, number)
         secrets = {
             key: f"{folder}/{key}" if source.as_file else f"${{dir:{folder}:{key}}}"
             for key, source in item.secrets.items()
         }
-        return found | self._own_clients(name, item) | item.settings | secrets
+        return properties | self._own_clients(name, item) | item.settings | secrets
 
 
 def _host_of(server: str) -> str:
@@ -106,7 +120,7 @@ def _host_of(server: str) -> str:
 
 
 def offsets(group: str, name: str) -> str:
-    """Topic with the place of a source; the workers' own rights cover it."""
+    """Return the name of a source connector's offsets topic, which the workers' own ACLs cover."""
     return f"{group}-offsets-{name}"
 
 
@@ -118,7 +132,9 @@ def _topics(names: Collection[str]) -> dict[str, str]:
 
 
 def rights(name: str, item: Connector, group: str) -> list[str]:
-    """Beside those on its topics, in the words of `access_acls`."""
+    """Return the ACLs that a connector needs beyond ``produces`` and ``consumes``, in `access_acls`
+    syntax.
+    """
     if item.is_sink:
         return [f"Read group connect-{name}", *implied.acls(item), *item.may]
     return [

@@ -1,4 +1,7 @@
-"""The topics and Kafka clients that a connector's properties imply, beside its records. Pure."""
+"""Derives the extra ACLs and Kafka clients that a connector's properties imply. Pure.
+
+Covers dead letter queues, and Debezium's heartbeat, schema history, signal and other topics.
+"""
 
 from __future__ import annotations
 
@@ -14,16 +17,26 @@ _HISTORIES = ("schema.history.internal", "database.history")
 
 
 def acls(item: Connector) -> list[str]:
-    """Return the ACLs for those topics, as in `access_acls`. A name is never a pattern."""
+    """Return the ACLs for a connector's dead letter queue and Debezium topics, in `access_acls`
+    syntax.
+
+    Every name is literal, never a prefix pattern.
+    """
     found = _debezium(item.settings) if _is_debezium_source(item) else ()
     dead_letters = item.settings.get("errors.deadletterqueue.topic.name", "")
     named = [*found, (_WRITE, dead_letters if item.is_sink else "")]
-    return [f"{what} {name.strip()}" for what, name in named if _NAME.fullmatch(name.strip())]
+    return [
+        f"{operations} {name.strip()}"
+        for operations, name in named
+        if _NAME.fullmatch(name.strip())
+    ]
 
 
 def clients(item: Connector) -> dict[str, str]:
-    """Return the prefix of each Kafka client that the connector creates itself, with the property
-    that names its brokers."""
+    """Return the Kafka clients that a connector creates itself.
+
+    The result maps each client's property prefix to the property that holds its bootstrap servers.
+    """
     if not _is_debezium_source(item):
         return {}
     found = {
@@ -42,6 +55,10 @@ def _is_debezium_source(item: Connector) -> bool:
 
 
 def _debezium(settings: Mapping[str, str]) -> Iterator[tuple[str, str]]:
+    """Yield the operations and resource name of each ACL that a Debezium source's properties
+    require.
+    """
+
     def value(*keys: str, default: str = "") -> str:
         return next((settings[key].strip() for key in keys if key in settings), default)
 

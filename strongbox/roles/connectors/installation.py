@@ -1,4 +1,6 @@
-"""Checks plugins before a run changes anything, and installs the converter."""
+"""Checks plugin archives before a run changes anything, and installs the message encryption
+converter.
+"""
 
 from __future__ import annotations
 
@@ -21,12 +23,15 @@ _UNIT = f"/etc/systemd/system/{USER}.service"
 
 
 def check_plugin(plugin: PluginArchive, kafka: Archive) -> None:
-    """Refuse an archive that is no plugin, and an upgrade that removes classes which it refers to.
+    """Refuse an archive that is not a plugin, and a Kafka upgrade that removes classes the plugin
+    uses.
 
-    Classes that the worker lacks already get a warning: the plugin may never use them.
+    Classes that the worker lacks already cause only a warning: the plugin may never load them.
     """
-    now = known(question(configured_libs, _UNIT, blank="").of(host), "the worker's Kafka release")
-    is_new, upgrades = not _exists(plugin.held), now not in ("", kafka.libs)
+    current_libs = known(
+        question(configured_libs, _UNIT, blank="").of(host), "the worker's Kafka release"
+    )
+    is_new, upgrades = not _exists(plugin.held), current_libs not in ("", kafka.libs)
     if not (is_new or upgrades):
         return
     name = f"connect_plugins: {plugin.plugin}"
@@ -46,7 +51,9 @@ def check_plugin(plugin: PluginArchive, kafka: Archive) -> None:
         return
     lost: list[str] = []
     if upgrades and not plugin.allow_missing_classes:
-        lost = known(question(classes_in, now, missing, blank=lost).of(host), "the worker's jars")
+        lost = known(
+            question(classes_in, current_libs, missing, blank=lost).of(host), "the worker's jars"
+        )
     problem = (
         f"{name} refers to {few([it.replace('/', '.') for it in lost or missing], 3)}, which "
         f"{kafka.source} does not have, so its tasks can fail with NoClassDefFoundError: use a "
@@ -58,7 +65,7 @@ def check_plugin(plugin: PluginArchive, kafka: Archive) -> None:
 
 
 def _warn(text: str) -> None:
-    """Once for all workers."""
+    """Log a warning once per run, not once per worker."""
     once(text, lambda: logger.warning(text))
 
 
@@ -68,7 +75,7 @@ def _exists(path: str) -> bool:
 
 @operation()
 def built_converter(converter: Converter) -> Commands:
-    """Compiles the converter for message encryption into a folder named by its sources."""
+    """Compile the message encryption converter on the worker, unless this version is installed."""
     if _exists(converter.directory):
         host.noop(f"{converter.directory} is installed")
         return

@@ -28,20 +28,21 @@ _SIZES = {3: 4, 4: 4, 5: 8, 6: 8, 7: 2, 8: 2, 9: 4, 10: 4, 11: 4, 12: 4, 15: 3, 
 
 @cache
 def missing_classes(plugin: str, is_jar: bool, kafka: str) -> list[str]:
-    """Return the classes, named with slashes, that neither archive has.
+    """Return the Kafka classes, named with slashes, that a plugin refers to and neither archive
+    has.
 
     :raises ValueError: if an archive cannot be read.
     """
-    wanted: set[str] = set()
-    own: set[str] = set()
+    referenced: set[str] = set()
+    bundled: set[str] = set()
     try:
         for jar in _jars(plugin, layout(plugin, is_jar)):
             names = _class_files(jar)
-            own.update(name.removesuffix(".class") for name in names)
+            bundled.update(name.removesuffix(".class") for name in names)
             # A copy of Kafka's own jars is not what the worker loads.
             for name in (name for name in names if not name.startswith("org/apache/kafka/")):
-                wanted.update(_references(jar.read(name)))
-        return sorted(wanted - own - _classes(kafka))
+                referenced.update(_references(jar.read(name)))
+        return sorted(referenced - bundled - _classes(kafka))
     except (OSError, EOFError, tarfile.TarError, zipfile.BadZipFile, zlib.error) as error:
         raise ValueError(
             f"cannot be read ({error}): download the plugin's archive and Kafka's again, as one "
@@ -89,16 +90,16 @@ def _references(code: bytes) -> list[str]:
     """Return Kafka's classes in the constant pool of a class file."""
     if b"org/apache/kafka/" not in code:
         return []
-    texts, classes, at, index = {}, [], 10, 1
-    # The JVM would refuse a malformed one too, which is not what is asked here.
+    texts, classes, offset, index = {}, [], 10, 1
+    # A malformed class file is ignored: the JVM would reject it, but that is not what this checks.
     with suppress(struct.error, IndexError, KeyError):
         (count,) = struct.unpack_from(">H", code, 8)
         while index < count:
-            tag, (value,) = code[at], struct.unpack_from(">H", code, at + 1)
+            tag, (value,) = code[offset], struct.unpack_from(">H", code, offset + 1)
             if tag == _UTF8:
-                texts[index] = code[at + 3 : at + 3 + value].decode(errors="replace")
+                texts[index] = code[offset + 3 : offset + 3 + value].decode(errors="replace")
             elif tag == _CLASS:
                 classes.append(value)
-            at += 3 + value if tag == _UTF8 else 1 + _SIZES[tag]
+            offset += 3 + value if tag == _UTF8 else 1 + _SIZES[tag]
             index += 2 if tag in (_LONG, _DOUBLE) else 1
     return [name for index in classes if (name := texts.get(index, "")).startswith(_KAFKA)]

@@ -1,6 +1,6 @@
-"""What MirrorMaker copies between two clusters, and how: as a process of its own, or as connectors.
+"""Builds the MirrorMaker 2 configuration, for a standalone process or as connectors on the workers.
 
-Pure, but for the bundle of the other cluster.
+Pure, except that it reads the source cluster's client bundle.
 """
 
 from __future__ import annotations
@@ -18,12 +18,12 @@ from strongbox.roles.connectors.settings import (
     names_of_mirror,
 )
 
-#: Of the copying itself.
+#: MirrorMaker's properties that are the same for every mirror.
 COPIES = {
-    # A topic has its name everywhere, so that applications and messages' keys know it.
+    # Topics keep their names, which applications and message encryption keys depend on.
     "replication.policy.class": "org.apache.kafka.connect.mirror.IdentityReplicationPolicy",
     "groups": ".*",
-    # Without this it leaves out Connect's sinks too. These are of people who have had a look.
+    # The default would also exclude Connect's sink groups. Console consumers' groups are temporary.
     "groups.exclude": "console-consumer-.*",
     "sync.topic.acls.enabled": "false",
     "sync.group.offsets.enabled": "true",
@@ -31,20 +31,20 @@ COPIES = {
     "emit.checkpoints.interval.seconds": "10",
     "refresh.topics.interval.seconds": "60",
     "refresh.groups.interval.seconds": "60",
-    # As many copies as the cluster gives to any topic.
+    # Use the brokers' default replication factor.
     **{
         f"{topic}replication.factor": "-1"
         for topic in ("", "checkpoints.topic.", "heartbeats.topic.", "offset-syncs.topic.")
     },
 }
 TASKS = 4
-# Of one message, as it is without compression. Brokers take no request above 100 MiB, and what is
-# larger than a topic allows they refuse themselves.
+# The limit for one uncompressed record. Brokers accept no request above 100 MiB, and enforce each
+# topic's limit themselves.
 _MOST_BYTES = str(96 << 20)
 CONSUMER = {
-    # Others would get what a transaction has taken back.
+    # Otherwise the records of aborted transactions would be mirrored.
     "isolation.level": "read_committed",
-    # Between sites an answer takes long, so much has to be on the way meanwhile.
+    # Latency between sites is high, so let the kernel size the TCP buffers.
     "receive.buffer.bytes": "-1",
 }
 PRODUCER = {
@@ -52,7 +52,7 @@ PRODUCER = {
     "buffer.memory": _MOST_BYTES,
     "batch.size": str(256 << 10),
     "send.buffer.bytes": "-1",
-    # What every client can read.
+    # Every client can read gzip.
     "compression.type": "gzip",
     "compression.gzip.level": "1",
 }
@@ -62,12 +62,12 @@ _KEYS, _TRUSTED, _CLIENT = "keystore.pem", "truststore.pem", "client.properties"
 
 
 def connectors(settings: ConnectorsSettings) -> dict[str, Connector]:
-    """All that workers run: those that are declared, and two for each mirror."""
-    found = dict(settings.connectors)
+    """Return the declared connectors, plus the two MirrorMaker connectors of each mirror."""
+    result = dict(settings.connectors)
     for name, item in settings.mirrors.items():
-        made = _messages(name, item), _groups(name, item)
-        found |= zip(names_of_mirror(name), made, strict=True)
-    return found
+        pair = _messages(name, item), _groups(name, item)
+        result |= zip(names_of_mirror(name), pair, strict=True)
+    return result
 
 
 def _messages(name: str, item: Mirror) -> Connector:
@@ -75,7 +75,7 @@ def _messages(name: str, item: Mirror) -> Connector:
         class_name=f"{_HERE}.MirrorSourceConnector",
         tasks=TASKS,
         produces=item.topics,
-        # It gives copies the partitions and settings that the topics have.
+        # MirrorMaker syncs the partition counts and properties of the mirrored topics.
         may=tuple(f"Alter, DescribeConfigs, AlterConfigs topic {topic}" for topic in item.topics),
         secrets=_identity(item),
         settings=_copying(name, item)
@@ -85,7 +85,9 @@ def _messages(name: str, item: Mirror) -> Connector:
 
 
 def _groups(name: str, item: Mirror) -> Connector:
-    """Where groups of consumers are, so that they can go on here."""
+    """Return the connector that mirrors consumer group offsets, so that groups can resume after a
+    failover.
+    """
     return Connector(
         class_name=f"{_HERE}.MirrorCheckpointConnector",
         produces=(f"{name}.checkpoints.internal",),
@@ -105,9 +107,14 @@ def _identity(item: Mirror) -> dict[str, SecretFrom]:
 
 
 def _copying(name: str, item: Mirror) -> dict[str, str]:
-    # Otherwise workers would pack what is packed already.
-    as_they_are = {f"{part}.converter": _BYTES for part in ("key", "value", "header")}
-    return {**COPIES, **as_they_are, "source.cluster.alias": name, "topics": pattern(item.topics)}
+    # Without these, the workers' converters would serialize the raw bytes a second time.
+    raw_converters = {f"{part}.converter": _BYTES for part in ("key", "value", "header")}
+    return {
+        **COPIES,
+        **raw_converters,
+        "source.cluster.alias": name,
+        "topics": pattern(item.topics),
+    }
 
 
 def pattern(topics: Sequence[str]) -> str:
@@ -115,9 +122,10 @@ def pattern(topics: Sequence[str]) -> str:
 
 
 def source(item: Mirror) -> dict[str, str]:
-    """How connectors reach the other cluster.
+    """Return the properties with which MirrorMaker connects to the source cluster, from its client
+    bundle.
 
-    :raises SettingsError: when there is no bundle, or one without a certificate.
+    :raises SettingsError: if the bundle is missing or is not for mTLS.
     """
     try:
         client = decode((Path(item.bundle) / _CLIENT).read_bytes())
@@ -127,13 +135,13 @@ def source(item: Mirror) -> dict[str, str]:
             f"connect_mirrors: {item.bundle} is not a client bundle ({error}): create one with "
             "`strongbox mirror`"
         ) from None
-    told = dict(line.split("=", 1) for line in client.splitlines() if "=" in line)
-    if told.get("security.protocol") != "SSL":
+    properties = dict(line.split("=", 1) for line in client.splitlines() if "=" in line)
+    if properties.get("security.protocol") != "SSL":
         raise SettingsError(
             f"connect_mirrors: {item.bundle} is not an mTLS client bundle: create one with "
             "`strongbox mirror`"
         )
-    return _reached("source", told["bootstrap.servers"]) | {
+    return _reached("source", properties["bootstrap.servers"]) | {
         "source.cluster.ssl.keystore.type": "PEM",
         "source.cluster.ssl.truststore.type": "PEM",
         "source.cluster.ssl.truststore.certificates": trusted,
@@ -141,9 +149,9 @@ def source(item: Mirror) -> dict[str, str]:
 
 
 def target(cluster: str, servers: Sequence[str], stores: Mapping[str, str]) -> dict[str, str]:
-    """How they reach this one.
+    """Return the properties with which MirrorMaker connects to this cluster, the target.
 
-    :param stores: settings of Kafka's clients for the connector's own certificate.
+    :param stores: the Kafka client properties for the connector's own keystore and truststore.
     """
     return _reached("target", ",".join(servers)) | {
         "target.cluster.alias": cluster,

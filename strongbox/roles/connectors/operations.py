@@ -1,4 +1,4 @@
-"""Brings connectors and their secrets in step with what is declared."""
+"""pyinfra operations that bring connectors and their secrets to the declared state."""
 
 from __future__ import annotations
 
@@ -34,15 +34,18 @@ Files = Mapping[str, Mapping[str, str]]
 
 @dataclass(frozen=True)
 class Declared:
-    """
-    :param connectors: as Connect shall have them.
-    :param numbers: of their secrets on each worker.
-    :param files: what lies there, by connector and file.
-    :param secrets: those of them that are settings, which the connector judges before.
-    :param unjudged: connectors whose settings name files that are still to be written.
-    :param places: see `plan.Wanted`.
-    :param unrecorded: for each connector whose signing key readers do not accept yet, what puts it
-        on record.
+    """The declared connectors, with their secrets read and their configurations rendered.
+
+    :param connectors: each connector's configuration for the REST API.
+    :param numbers: the version number of each connector's secrets on the workers.
+    :param files: the contents of the secret files, by connector and file name.
+    :param secrets: the secrets that are property values, which are needed to validate a
+        configuration.
+    :param unjudged: connectors that cannot be validated, as they name files that are not written
+        yet.
+    :param places: offsets to import, see `plan.Wanted`.
+    :param unrecorded: for each connector whose signing key readers do not accept yet, a function
+        that records the key.
     """
 
     connectors: Mapping[str, Config]
@@ -64,7 +67,7 @@ def keep_command(step: str, folder: str, group: str) -> str:
 
 
 def command(question: Question, step: str, holder: str = "") -> str:
-    """For root on a worker; see `host.change`."""
+    """Return the shell command that runs one step of `host.change` on a worker, as root."""
     return programs.command(
         _HERE / "change.py", _LIMIT_S, json.dumps(question._asdict()), step, holder
     )
@@ -81,31 +84,41 @@ def _asked(name: str, command: str, **sent: object) -> dict[str, Any]:
 
 
 def kept(name: str, folder: str, group: str, files: Files) -> dict[str, Any]:
-    """What `host.keep.look` says on that worker."""
+    """Return which versions of each connector's secrets worker *name* has, and which
+    equal *files*.
+    """
     return _asked(name, keep_command("look", folder, group), files=files)
 
 
 def held(name: str, folder: str, group: str, of: Sequence[str], file: str) -> dict[str, str]:
-    """What `host.keep.held` says on that worker."""
+    """Return the newest content of the secret *file* on worker *name*, for each connector
+    in *of*.
+    """
     return _asked(name, keep_command("held", folder, group), names=of, file=file)
 
 
 @operation()
 def secrets(folder: str, group: str, declared: Declared) -> Commands:
-    """Gives a worker the secrets of connectors; each that is new has a new number."""
-    found = kept(host.name, folder, group, declared.files)
-    due = [name for name in declared.files if declared.numbers[name] not in found[name]["same"]]
-    if not due:
+    """Write the connectors' secrets that the worker lacks. Changed secrets get a new version
+    number.
+    """
+    versions = kept(host.name, folder, group, declared.files)
+    outdated = [
+        name for name in declared.files if declared.numbers[name] not in versions[name]["same"]
+    ]
+    if not outdated:
         host.noop("connectors' secrets are up to date")
         return
-    changing(f"write the secrets of {few(due)}")
-    sent = {"numbers": declared.numbers, "files": declared.files}
-    yield StringCommand(keep_command("write", folder, group), _stdin=json.dumps(sent))
+    changing(f"write the secrets of {few(outdated)}")
+    payload = {"numbers": declared.numbers, "files": declared.files}
+    yield StringCommand(keep_command("write", folder, group), _stdin=json.dumps(payload))
 
 
 @operation()
 def recorded_keys(declared: Declared) -> Commands:
-    """Has readers accept the signing keys that workers have; on the operator's machine."""
+    """Record the connectors' new signing keys on the operator's machine, so that readers accept
+    them.
+    """
     if not declared.unrecorded:
         host.noop("connectors' signing keys are recorded")
         return
@@ -114,15 +127,15 @@ def recorded_keys(declared: Declared) -> Commands:
 
 
 def _record(state: Any, host: Any, declared: Declared) -> bool:
-    """For FunctionCommand, which takes False for a failure."""
+    """Record each new signing key. Return False on an error, which fails the FunctionCommand."""
     for name, record in declared.unrecorded.items():
         try:
             record()
         except (OSError, OperatorError) as error:
-            said = (
+            message = (
                 f"the signing key of {name} could not be recorded: {error}. Fix that, and run again"
             )
-            host.log(said, logger.error)
+            host.log(message, logger.error)
             return False
     return True
 
@@ -131,18 +144,18 @@ def _record(state: Any, host: Any, declared: Declared) -> bool:
 def old_secrets(
     folder: str, group: str, numbers: Mapping[str, int], stay: Sequence[str]
 ) -> Commands:
-    """Removes secrets that no connector names any more."""
-    asked = {"numbers": numbers, "stay": stay}
-    found = _asked(host.name, keep_command("old", folder, group), **asked)["old"]
-    if not found:
+    """Remove the secrets that no connector refers to any more from the worker."""
+    request = {"numbers": numbers, "stay": stay}
+    unused = _asked(host.name, keep_command("old", folder, group), **request)["old"]
+    if not unused:
         host.noop("there are no old connector secrets")
         return
-    changing(f"remove {few(found)}")
-    yield StringCommand(keep_command("clean", folder, group), _stdin=json.dumps(asked))
+    changing(f"remove {few(unused)}")
+    yield StringCommand(keep_command("clean", folder, group), _stdin=json.dumps(request))
 
 
 def compared(name: str, question: Question, declared: Declared) -> dict[str, Any]:
-    """See `host.change.compare`."""
+    """Have worker *name* compare the connectors with the declaration. See `host.change.compare`."""
     try:
         return ask_program(inventory.get_host(name), command(question, "compare"), declared.sent())
     except Unanswered as error:
@@ -153,14 +166,17 @@ def compared(name: str, question: Question, declared: Declared) -> dict[str, Any
 
 
 def verified(name: str, question: Question, connectors: Mapping[str, Config]) -> dict[str, Any]:
-    """See `host.change.deviations` and `in_clear`."""
+    """Have worker *name* report the connectors' drift and plaintext secrets.
+
+    See `host.change.deviations` and `host.change.in_clear`.
+    """
     sent = json.dumps({"connectors": connectors})
     return ask_program(inventory.get_host(name), command(question, "verify"), sent)
 
 
 @operation()
 def connectors(question: Question, declared: Declared, found: Mapping[str, Any]) -> Commands:
-    """Makes connectors as they are declared."""
+    """Create, change, restart and delete connectors until they are as declared."""
     if showing_changes():
         _tell(found)
     if not found["changes"]:

@@ -1,4 +1,4 @@
-"""What connectors add to a worker: their plugins, and a certificate for each."""
+"""The connectors role on a worker: plugins, a client certificate for each connector, and checks."""
 
 from __future__ import annotations
 
@@ -34,12 +34,13 @@ SECRETS = Check(
 
 @dataclass(frozen=True)
 class ConnectorsHost:
-    """
-    :param names: of all connectors.
-    :param plugins: whose archives need not be there to know the rest.
-    :param question: what the worker's program needs to know, on the one that answers for all.
-    :param configs: as Connect shall have them.
-    :param converter: for message encryption, where strongbox has to provide it.
+    """The connectors role's input for one Connect worker.
+
+    :param names: the names of all connectors.
+    :param plugins: returns the plugins; a function, so that the rest works without their archives.
+    :param question: how to reach the REST API; set only on the worker that is checked for all.
+    :param configs: returns each connector's configuration for the REST API.
+    :param converter: returns the message encryption converter, if strongbox has to provide it.
     """
 
     worker: Worker
@@ -51,11 +52,13 @@ class ConnectorsHost:
 
 
 class Connectors(Part):
+    """Installs a worker's plugins, and declares its connectors' keystores and checks."""
+
     checks = (DECLARED, SECRETS)
 
     @cached_property
     def host(self) -> ConnectorsHost | None:
-        """None on a host that is no worker."""
+        """The role's input for this host; None if it is not a Connect worker."""
         return self.here.connectors
 
     @cached_property
@@ -116,9 +119,10 @@ class Connectors(Part):
         )
 
     def _judge(self, findings: str, what: str) -> Judgement:
+        """Return a check's result from the worker's findings under the key *findings*."""
         count = self._seen["connectors"]
-        of_some = f"{what} of {counted(count, 'connector')}"
-        text = of_some if count else "the REST API lists no connector"
+        summary = f"{what} of {counted(count, 'connector')}"
+        text = summary if count else "the REST API lists no connector"
         return Judgement(self._seen[findings], Observed(max(count, 1), text))
 
     @cached_property

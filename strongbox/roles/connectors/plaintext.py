@@ -21,7 +21,7 @@ _NOT_A_SECRET = re.compile(
 )
 _PLACEHOLDER = re.compile(r"\$\{[^}]*\}")
 _USER_INFO = re.compile(r"(?<=://)[^/\s:]*:(?!\d{1,5}(?:[/,;?]|$))[^\s]+(?=@)")
-# Each has the secret, and whatever follows it on the line, after its first group.
+# In each pattern, the first group is kept; the secret and the rest of the line follow it.
 _EMBEDDED = (
     # Parameters of URLs, and of JDBC, ODBC and Azure connection strings.
     re.compile(
@@ -54,7 +54,9 @@ def is_secret(key: str, value: str) -> bool:
 
 
 def without_embedded(text: str) -> str:
-    """Mask the secrets that `embeds_secret` finds, also in an error that quotes a value."""
+    """Mask the secrets that `embeds_secret` finds in a text, such as an error that quotes a JDBC
+    URL.
+    """
     if not embeds_secret(text):
         return text
     for pattern in _EMBEDDED:

@@ -1,7 +1,7 @@
-"""What has to change for connectors to be as declared. Pure, and runs on hosts too.
+"""Plans the steps that bring connectors to the declared state. Pure, and runs on hosts too.
 
-What is not declared goes only when the declaration says that it is complete. Connectors that
-somebody has paused or stopped stay so.
+Undeclared connectors are deleted only if the declaration is marked as complete. Connectors that
+were paused or stopped are not resumed.
 """
 
 from __future__ import annotations
@@ -14,7 +14,7 @@ from typing import Any, NamedTuple
 from strongbox.roles.connectors.plaintext import MASK, is_secret, without_embedded
 
 RUNS, FAILED, STOPPED = "RUNNING", "FAILED", "STOPPED"
-#: States in which somebody wants a connector to be.
+#: States that an operator has put a connector into on purpose.
 AT_REST = ("PAUSED", STOPPED)
 Config = Mapping[str, str]
 _SECRET = re.compile(r"(?i)passw|secret|credential|token|jaas|[._]key$")
@@ -22,9 +22,9 @@ _NUMBER = re.compile(r"(/secrets/[^/:]+)/\d+(?=[/:])")
 
 
 class Part(NamedTuple):
-    """Of a connector: its task of that number, or the connector itself.
+    """The status of one task, or of the connector instance itself if ``number`` is None.
 
-    :param why: the whole trace of one that has failed.
+    :param why: the full stack trace, if it has failed.
     """
 
     number: int | None
@@ -38,6 +38,10 @@ class Part(NamedTuple):
 
 @dataclass(frozen=True)
 class Seen:
+    """A connector as Connect reports it: its configuration, and the status of itself and
+    its tasks.
+    """
+
     config: Config
     parts: Sequence[Part] = ()
 
@@ -50,8 +54,11 @@ class Seen:
         return [part for part in self.parts if part.state == FAILED]
 
     def runs(self, workers: Collection[str]) -> bool:
-        """Whether all of it does what somebody wants, on workers that live: a status may be older
-        than the end of its worker."""
+        """Return whether the connector is paused or stopped, or runs with all its tasks on live
+        *workers*.
+
+        The workers matter because Connect may still report RUNNING for one that has died.
+        """
         if self.state in AT_REST:
             return True
         return bool(self.parts) and all(
@@ -61,9 +68,10 @@ class Seen:
 
 @dataclass(frozen=True)
 class Wanted:
-    """
-    :param complete: no other connector may be.
-    :param places: of connectors that go on where they were elsewhere, as Connect told it there.
+    """The connector configurations that Connect should have.
+
+    :param complete: undeclared connectors are to be deleted.
+    :param places: offsets to import, by connector, as another Connect cluster exported them.
     """
 
     connectors: Mapping[str, Config] = field(default_factory=dict)
@@ -72,15 +80,19 @@ class Wanted:
 
 
 class Step(NamedTuple):
-    """:param does: ``set``, ``restart`` or ``delete``; for one that was elsewhere ``create``, which
-    does not start it yet, then ``place``, which does."""
+    """One action on the connector ``name``.
+
+    :param does: ``set``, ``restart`` or ``delete``. A connector with imported offsets gets
+        ``create``, which leaves it stopped, and then ``place``, which sets the offsets and resumes
+        it.
+    """
 
     does: str
     name: str
 
 
 def seen(answer: Mapping[str, Any]) -> dict[str, Seen]:
-    """From Connect's answer to ``/connectors?expand=info&expand=status``."""
+    """Parse Connect's response to ``/connectors?expand=info&expand=status``."""
     return {
         name: Seen(item["info"]["config"], _parts(item.get("status") or {}))
         for name, item in answer.items()
@@ -97,6 +109,7 @@ def _parts(status: Mapping[str, Any]) -> list[Part]:
 
 
 def plan(found: Mapping[str, Seen], wanted: Wanted) -> list[Step]:
+    """Return the next step for each connector that differs from the declaration or has failed."""
     steps = []
     for name, config in sorted(wanted.connectors.items()):
         if name in wanted.places and name not in found:
@@ -117,7 +130,7 @@ def undeclared(found: Iterable[str], wanted: Wanted) -> list[str]:
 
 
 def told(steps: Iterable[Step], found: Mapping[str, Seen], wanted: Wanted) -> list[str]:
-    """A line for each change: what comes begins with ``+``, what goes with ``-``."""
+    """Return lines that describe the steps: ``+`` for an addition, ``-`` for a removal."""
     lines: list[str] = []
     for does, name in steps:
         if does == "delete":
@@ -129,18 +142,23 @@ def told(steps: Iterable[Step], found: Mapping[str, Seen], wanted: Wanted) -> li
         elif does == "place":
             lines.append(f"{name}: resumes from the imported offsets")
         elif name not in found:
-            on = ", which resumes from the imported offsets" if does == "create" else ""
-            lines.append(f"+ connector {name}: {wanted.connectors[name]['connector.class']}{on}")
+            suffix = ", which resumes from the imported offsets" if does == "create" else ""
+            lines.append(
+                f"+ connector {name}: {wanted.connectors[name]['connector.class']}{suffix}"
+            )
         else:
             lines += differences(name, found[name].config, wanted.connectors[name])
     return lines
 
 
 def differences(name: str, there: Config, new: Config) -> list[str]:
+    """Return a ``-`` and a ``+`` line for each changed property of a connector, with secrets
+    masked.
+    """
     lines = []
     for key in sorted(there.keys() | new.keys()):
         if there.get(key) != new.get(key):
-            # A value that moves to 'secrets' was one all along.
+            # A value that moves to 'secrets' was a secret all along, so mask the old one.
             moves = new.get(key, "").startswith("${dir:") and "${dir:" not in there.get(key, "")
             if key in there:
                 lines.append(f"- {name}: {key}={MASK if moves else shown(key, there[key])}")
@@ -149,7 +167,10 @@ def differences(name: str, there: Config, new: Config) -> list[str]:
 
 
 def shown(key: str, value: str) -> str:
-    """Whoever declared it before may have put a secret there."""
+    """Return a property's value for display, with anything that may be a secret masked.
+
+    A connector that was created by other means may have secrets in plain text.
+    """
     if re.fullmatch(r"\$\{[^}]*\}", value):
         return value
     rest = re.sub(r"(?<=://)[^/@\s]+@", f"{MASK}@", without_embedded(value))
@@ -158,7 +179,9 @@ def shown(key: str, value: str) -> str:
 
 
 def changed_keys(name: str, there: Config, new: Config) -> list[str]:
-    """Like `differences`, for reports: no rule recognizes every secret, so no value is quoted."""
+    """Return a line for each property that differs. For reports: no value is quoted, as any may be
+    secret.
+    """
     return [
         f"{name}: {key} is not as declared: run deploys/connectors.py"
         for key in sorted(there.keys() | new.keys())
@@ -167,31 +190,39 @@ def changed_keys(name: str, there: Config, new: Config) -> list[str]:
 
 
 def names_secret_file(value: str) -> bool:
-    """Whether the value is a reference to a secret, or the path of one."""
+    """Return whether a property's value is a config provider reference to a stored secret, or its
+    path.
+    """
     return value.startswith(("${", "/")) and bool(_NUMBER.search(value))
 
 
 def without_numbers(config: Config) -> dict[str, str]:
-    """To compare what is declared where nobody has read the secrets: each has a new number."""
+    """Replace the version number in each secret's path with ``N``.
+
+    This allows comparing configurations without reading the secrets, which determine the number.
+    """
     return {key: _NUMBER.sub(r"\1/N", value) for key, value in config.items()}
 
 
 def reason(trace: str) -> str:
-    """What a trace says first and, where that is only that something failed, why."""
+    """Return a Java stack trace's first message and, if it has further ones, the last as the root
+    cause.
+    """
     lines = [line.strip() for line in trace.splitlines() if line and not line.startswith("\t")]
-    said = [re.sub(r"^(Caused by: )?([\w$]+\.)+(?=[\w$]+)", "", line) for line in lines]
-    if not said:
+    messages = [re.sub(r"^(Caused by: )?([\w$]+\.)+(?=[\w$]+)", "", line) for line in lines]
+    if not messages:
         return "no reason given"
-    first, last = without_embedded(said[0]), without_embedded(said[-1])
-    return first if len(said) == 1 else f"{first} ({last})"
+    first, last = without_embedded(messages[0]), without_embedded(messages[-1])
+    return first if len(messages) == 1 else f"{first} ({last})"
 
 
 def number(kept: Iterable[Mapping[str, Collection[int]]]) -> int:
-    """Under which a connector's secrets lie on all workers, or shall.
+    """Return the version number for a connector's secrets: the latest if they are unchanged, else
+    the next.
 
-    :param kept: what `host.keep.look` says of it on each of them.
+    :param kept: from each worker, the connector's entry in the result of `host.keep.look`.
     """
-    each = [*kept]
-    latest = max((some for item in each for some in item["all"]), default=0)
-    same = all(latest in item["same"] for item in each if latest in item["all"])
+    per_worker = [*kept]
+    latest = max((version for item in per_worker for version in item["all"]), default=0)
+    same = all(latest in item["same"] for item in per_worker if latest in item["all"])
     return latest if latest and same else latest + 1

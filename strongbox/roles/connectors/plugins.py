@@ -25,7 +25,7 @@ _UNPACKS_S = 600
 #: The converter's name among plugins; a declared plugin of that name replaces it.
 MESSAGES = "messages"
 _SERVICES = "META-INF/services"
-# As for the classes of every host, the runtime's own compiler does it.
+# Compiled with the Java runtime's own compiler module, like strongbox's other classes.
 _BUILD = """\
 set -eu; umask 022
 mkdir -p {base}; rm -rf {base}/.incoming.*
@@ -43,7 +43,9 @@ mv -T "$work/dist" {target}"""
 
 @dataclass(frozen=True)
 class PluginArchive(Archive):
-    """A declared plugin. Workers look in the folder above its own, which holds no other."""
+    """A declared plugin's archive. Its parent folder goes on the plugin path, and holds no other
+    plugin.
+    """
 
     plugin: str = ""
     allow_missing_classes: bool = False
@@ -70,7 +72,7 @@ class PluginArchive(Archive):
 
     @property
     def has_converter(self) -> bool:
-        """Whether it is a build of the message encryption library."""
+        """Whether this plugin is a build of the message encryption library."""
         return self.plugin == MESSAGES or any(
             "kafka-strongbox-messages" in name for name in _names(self.source)
         )
@@ -78,7 +80,7 @@ class PluginArchive(Archive):
 
 @cache
 def _names(source: str) -> list[str]:
-    """Return the names in a local archive; none for a URL, or for what cannot be read."""
+    """Return the entry names in a local archive; empty for a URL or an unreadable file."""
     try:
         if zipfile.is_zipfile(source):
             with zipfile.ZipFile(source) as zipped:
@@ -91,8 +93,10 @@ def _names(source: str) -> list[str]:
 
 @dataclass(frozen=True)
 class Converter:
-    """The plugin for ``"encrypted": True``, with age and Vault keys. Each worker compiles it from
-    the sources in this package."""
+    """The Connect converter plugin for ``"encrypted": True``, which supports age and Vault keys.
+
+    Each worker compiles it from the sources in this package.
+    """
 
     java: str
     libs: str
@@ -107,7 +111,10 @@ class Converter:
 
     @property
     def build_command(self) -> str:
-        """For root, with `sources` on its stdin. The folder appears by one rename."""
+        """The shell command that compiles and atomically installs the converter.
+
+        Run it as root, with `sources` on stdin.
+        """
         java = shlex.quote(self.java)
         return _BUILD.format(base=self.base, target=self.directory, java=java, libs=self.libs)
 
@@ -118,21 +125,21 @@ class Converter:
 
 @cache
 def _sources() -> bytes:
-    """Return a tar file that depends on the files' content alone."""
+    """Return a reproducible tar file of the converter's sources, resources and jars."""
     files = {f"dist/{jar.name}": jar.read_bytes() for jar in (_HERE / "jars").glob("*.jar")}
     for module in ("messages", "age"):
         root = _HERE / "converter" / module
         for path in root.glob("java/**/*.java"):
-            # That one is for the console producer, whose API workers need not have.
+            # That class is for the console producer, whose API workers may not have.
             if path.name != "EncryptingLineReader.java":
                 files[f"sources/{path.parent.name}/{path.name}"] = path.read_bytes()
         for path in root.glob(f"resources/{_SERVICES}/*"):
             name = f"classes/{_SERVICES}/{path.name}"
             files[name] = files.get(name, b"") + path.read_bytes().strip() + b"\n"
-    made = io.BytesIO()
-    with tarfile.open(fileobj=made, mode="w", format=tarfile.GNU_FORMAT) as tar:
+    buffer = io.BytesIO()
+    with tarfile.open(fileobj=buffer, mode="w", format=tarfile.GNU_FORMAT) as tar:
         for name, content in sorted(files.items()):
             entry = tarfile.TarInfo(name)
             entry.size, entry.mode = len(content), 0o644
             tar.addfile(entry, io.BytesIO(content))
-    return made.getvalue()
+    return buffer.getvalue()

@@ -1,4 +1,4 @@
-"""Connectors, their plugins and mirrors as they are declared."""
+"""The settings that declare connectors, their plugins and mirrors, and their validation."""
 
 from __future__ import annotations
 
@@ -18,7 +18,7 @@ from strongbox.roles.common.settings import RoleSettings, Settings, client_name
 from strongbox.roles.common.text import decode, trim
 from strongbox.roles.connectors.plaintext import embeds_secret, is_secret
 
-# As OwnIdentity.java has them.
+# The client properties that a connector may override; the same list as in OwnIdentity.java.
 OF_CLIENTS = (
     "auto.offset.reset", "batch.size", "buffer.memory", "compression.gzip.level",
     "compression.type", "delivery.timeout.ms", "fetch.max.bytes", "fetch.max.wait.ms",
@@ -27,7 +27,8 @@ OF_CLIENTS = (
     "request.timeout.ms", "send.buffer.bytes", "session.timeout.ms",
 )  # fmt: skip
 _SETTING = re.compile(r"[A-Za-z][A-Za-z0-9._-]{0,199}")
-_REFERENCE = re.compile(r"\$\{[^}]*:")  # connectors have a use for ${source.table}
+# needs a colon, as connectors use placeholders like ${source.table}
+_REFERENCE = re.compile(r"\$\{[^}]*:")
 _OVERRIDE = re.compile(r"(producer|consumer|admin)\.override\.(.*)")
 _REFUSED = (
     (r"name", "a connector's name is its key in connectors"),
@@ -80,7 +81,7 @@ def _settings(values: dict[str, str]) -> dict[str, str]:
 
 
 class SecretFrom(Settings):
-    """Where the operator's machine has a secret."""
+    """The file or command on the operator's machine that provides a connector's secret."""
 
     file: str = Field(
         default="",
@@ -104,7 +105,7 @@ class SecretFrom(Settings):
     def read(self, what: str) -> Secret:
         """Return the secret; bytes that are not UTF-8 become lone surrogates.
 
-        :raises SecretError: without showing it.
+        :raises SecretError: if it cannot be read. The message never contains the secret.
         """
         if not self.as_file:
             return Secret(secret_source.text(what, self.file, self.command))
@@ -122,8 +123,11 @@ class SecretFrom(Settings):
 
 
 def _as_saved_text(data: bytes) -> str:
-    """Return a password without its line break, or ASCII text without its byte-order mark, as no
-    connector expects what an editor adds. Return nothing for any other file."""
+    """Return an ASCII secret without the line break or byte-order mark that an editor may have
+    added.
+
+    Returns "" for any other file, such as a binary one, which must be used unchanged.
+    """
     try:
         text = trim(decode(data))
     except ValueError:
@@ -148,7 +152,7 @@ def _class(value: str) -> str:
 
 
 def _with_class(value: object) -> object:
-    """Python has no field of that name."""
+    """Rename the required key ``class`` to ``class_name``, as ``class`` is a Python keyword."""
     if not isinstance(value, dict):
         return value
     if "class" not in value:
@@ -159,7 +163,7 @@ def _with_class(value: object) -> object:
 
 
 class Connector(Settings):
-    """``produces``, ``consumes`` and ``may`` are as in `access_acls`."""
+    """One declared connector. ``produces``, ``consumes`` and ``may`` are as in `access_acls`."""
 
     class_name: Annotated[str, AfterValidator(_class)] = Field(
         title="class", description="Full name of the connector's Java class (connector.class)."
@@ -205,6 +209,7 @@ class Connector(Settings):
 
     @model_validator(mode="after")
     def _usable(self) -> Self:
+        """Reject file connectors, connectors without topics, and conflicting properties."""
         if _FILES.fullmatch(self.class_name):
             raise ValueError(
                 "Kafka's file connectors are refused, as they can read and write all of a "
@@ -224,11 +229,16 @@ class Connector(Settings):
 
     @property
     def is_sink(self) -> bool:
-        """It may write too: what it could not read, say."""
+        """Whether the connector consumes topics. A sink may produce too, such as to a dead letter
+        queue.
+        """
         return bool(self.consumes)
 
     def read_secrets(self, name: str) -> dict[str, Secret]:
-        """:raises SecretError:"""
+        """Read the connector's secrets, by property name.
+
+        :raises SecretError: if one cannot be read.
+        """
         return {
             setting: source.read(f"connectors: {name}: {setting}")
             for setting, source in self.secrets.items()
@@ -246,7 +256,7 @@ def _copied(topics: tuple[str, ...]) -> tuple[str, ...]:
 
 
 class Mirror(Settings):
-    """What is mirrored from another cluster to this one."""
+    """The topics to mirror from another cluster, and the client bundle for that cluster."""
 
     bundle: str = Field(
         min_length=1,
@@ -259,7 +269,9 @@ class Mirror(Settings):
 
 
 def names_of_mirror(cluster: str) -> tuple[str, str]:
-    """Of the connectors that copy messages, and how far groups have read."""
+    """Return the names of a mirror's two connectors: for records, and for consumer group
+    offsets.
+    """
     return f"mirror-{cluster}", f"mirror-{cluster}-groups"
 
 
@@ -335,6 +347,7 @@ class ConnectorsSettings(RoleSettings):
 
     @model_validator(mode="after")
     def _agree(self) -> Self:
+        """Reject undeclared plugins, and connector names that are duplicated or reserved."""
         for name, item in self.connectors.items():
             if item.plugin and item.plugin not in self.plugins:
                 raise ValueError(

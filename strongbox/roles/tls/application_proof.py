@@ -34,9 +34,10 @@ _PINGONE = re.compile(r"auth\.pingone\.[a-z.]+")
 
 
 def validate(proof: Proof, claim: str) -> None:
-    """Raise ValueError for a proof that is malformed, or that a user's token would pass.
+    """Raise ValueError for an ``application_proof`` that is malformed, or that a user's token would
+    pass.
 
-    :param claim: the one that identifies an application.
+    :param claim: the claim that identifies an application.
     """
     for name, value in proof.items():
         if not re.fullmatch(_CLAIM, name):
@@ -57,7 +58,9 @@ def validate(proof: Proof, claim: str) -> None:
 
 
 def documented(issuer: str, claim: str) -> Proof:
-    """Return the proof for a provider that its issuer identifies; empty for any other."""
+    """Return the ``application_proof`` of a provider that is recognized by its issuer URL;
+    otherwise empty.
+    """
     host = urlsplit(issuer).hostname or ""
     for pattern, subject in _DOCUMENTED.items():
         # A custom claim need not hold the client's ID.
@@ -82,11 +85,11 @@ def lacks_subject(issuer: str, proof: Proof, of_user: bool = False) -> bool:
 
 
 def list_lines(listener: str, proof: Proof, scope: str) -> str:
-    """Return a listener's rules for the file that TokenNames.java reads.
+    """Return a listener's proof and scope rules as lines for the file that TokenNames.java reads.
 
-    Their first word is no listener's name, so a broker of an earlier release ignores them.
+    Their first word is not a listener's name, so a broker of an earlier release ignores them.
 
-    :param scope: the scopes that every token must have, separated by blanks.
+    :param scope: the scopes that every token must have, separated by spaces.
     """
     lines = [f"{listener}:proof {name} {value or ''}" for name, value in sorted(proof.items())]
     lines += [f"{listener}:scope {name}" for name in scope.split()]
@@ -94,7 +97,9 @@ def list_lines(listener: str, proof: Proof, scope: str) -> str:
 
 
 def warning(listener: str, applications: str) -> str:
-    """Describe the risk of a listener without a sufficient proof, and the fix."""
+    """Return the warning for an OIDC listener that may accept a user's token as an
+    application's.
+    """
     return (
         f"kafka_listeners: {listener}: a user who logs in through the OIDC client of "
         f"{applications} may be accepted as that application, with its ACLs: set "

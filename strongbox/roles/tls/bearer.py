@@ -1,5 +1,7 @@
-"""How those are told to log in who have an account at a company's provider. No secret of theirs is
-known here, but for what an owner has put into a bundle that is renewed."""
+"""Builds the OAUTHBEARER properties and files of a client bundle for an OIDC listener.
+
+strongbox knows no client secret, except one that the owner has put into a bundle that is renewed.
+"""
 
 from __future__ import annotations
 
@@ -18,31 +20,32 @@ from strongbox.roles.tls.application_proof import Proof, lacks_subject
 from strongbox.roles.tls.token_claims import PROOF_NOTE, SCOPE_NOTE, SUBJECT_CLAIM
 from strongbox.roles.tls.tokens import MECHANISM, NO_AUDIENCE, TOLD
 
-# Whom the provider's TLS is checked with, and what people log in by.
+# The bundle's files with the CAs of the provider's TLS certificate, and with the users' login
+# script.
 PROVIDER, LOGIN = "provider.pem", "login.py"
 SECRET, CLIENT = "YOUR-SECRET", "YOUR-CLIENT-ID"
 _KAFKA = "org.apache.kafka.common.security.oauthbearer"
-# Claims that have the id by which an application asks for tokens.
+# Claims that hold the OAuth client ID.
 _IDS = {"azp", "appid", "cid", "client_id"}
 _OWN = ("id", "secret")
 
 
 def quoted(text: str) -> str:
-    """As `sasl.jaas.config` has it between quotes."""
+    """Escape a value for use between double quotes in `sasl.jaas.config`."""
     return text.replace("\\", r"\\").replace('"', r"\"")
 
 
 @dataclass(frozen=True)
 class Bearer:
-    """An application, or everybody with an address in a domain.
+    """The OIDC settings for the bundle of one application, or of all users in an e-mail domain.
 
-    :param endpoint: where the provider gives out tokens.
-    :param claim: what in a token tells whose it is.
-    :param values: that the claim may have; a domain begins with an ``@``.
-    :param person_client: as which application people log in; empty for an application.
-    :param authorities: those that sign for the provider's TLS, if not everybody trusts them.
-    :param client, secret: what the provider gave an application, once that is known.
-    :param proof: by which brokers know an application's token.
+    :param endpoint: the provider's token endpoint.
+    :param claim: the claim that identifies the token's owner.
+    :param values: the values that the claim may have; a domain begins with an ``@``.
+    :param person_client: the OIDC client through which users log in; empty for an application.
+    :param authorities: the CAs of the provider's TLS certificate, unless it is publicly trusted.
+    :param client, secret: the application's client ID and secret, once they are known.
+    :param proof: the claims by which brokers recognize an application's own token.
     :param required_scope: the scopes that brokers require, in place of an audience.
     :param subject_claim: the claim that librdkafka reads in place of `sub`, if the owner set one.
     """
@@ -73,10 +76,13 @@ class Bearer:
         return self.secret.reveal() if self.secret else SECRET
 
     def filled_in(self, settings: Mapping[str, str]) -> Bearer | None:
-        """With the secret that its owner has put into such settings, if it is still the same
-        application's.
+        """Return a copy with the client ID and secret that the owner put into a previous bundle's
+        *settings*.
 
-        :param settings: by librdkafka's names.
+        Returns None if they are placeholders or another application's, or if the bundle is for
+        users.
+
+        :param settings: the properties, by librdkafka's names.
         """
         client, secret = (settings.get(f"sasl.oauthbearer.client.{of}", "") for of in _OWN)
         is_other = self.claim in _IDS and client not in self.values
@@ -85,7 +91,9 @@ class Bearer:
         return replace(self, client=client, secret=Secret(secret))
 
     def with_subject_claim(self, librdkafka: Mapping[str, str]) -> Bearer:
-        """Keep naming a subject claim for librdkafka if its former settings did."""
+        """Return a config that keeps librdkafka's subject claim property if the previous settings
+        had it.
+        """
         return replace(self, subject_claim=self.claim) if SUBJECT_CLAIM in librdkafka else self
 
     @property
@@ -95,13 +103,15 @@ class Bearer:
 
     @property
     def _librdkafka_subject(self) -> str:
-        """Only where it is needed, as older releases refuse the property."""
+        """The subject claim for librdkafka; empty unless it is needed, as older releases reject the
+        property.
+        """
         needed = lacks_subject(self.issuer, self.proof, of_user=bool(self.person_client))
         return self.claim if needed else self.subject_claim
 
     @property
     def to_do(self) -> str:
-        """What comes next for whoever gets the files."""
+        """A line that tells the bundle's recipient what to do next."""
         if self.person_client:
             return f"for all users at {self.values[0]}, who log in with its {LOGIN}"
         if self.client:
@@ -112,19 +122,22 @@ class Bearer:
 
     @property
     def notes(self) -> list[str]:
-        shown = {"values": " or ".join(self.values), "audience": self.audience or NO_AUDIENCE}
-        told = [TOLD.format(**vars(self) | shown)]
+        """The comment lines for the properties files: what brokers expect of a token, and
+        instructions.
+        """
+        display = {"values": " or ".join(self.values), "audience": self.audience or NO_AUDIENCE}
+        requirements = [TOLD.format(**vars(self) | display)]
         if self.required_scope:
-            told.append(SCOPE_NOTE + self.required_scope)
+            requirements.append(SCOPE_NOTE + self.required_scope)
         if self.proof and not self.person_client:
-            told.append(PROOF_NOTE + json.dumps(dict(self.proof)))
+            requirements.append(PROOF_NOTE + json.dumps(dict(self.proof)))
         option = f"-Dorg.apache.kafka.sasl.oauthbearer.allowed.urls={self.endpoint}"
         if self.person_client:
-            return [*told, f"# Run {LOGIN}: clients can use this while you are logged in."]
+            return [*requirements, f"# Run {LOGIN}: clients can use this while you are logged in."]
         empty = SECRET if self._client != CLIENT else f"{CLIENT} and {SECRET}"
         put = f"Replace {empty} with your OIDC client's credentials, and keep this file private."
         return [
-            *told,
+            *requirements,
             "# This file holds your OIDC client secret: keep it private."
             if self.client
             else f"# {put}",
@@ -136,7 +149,7 @@ class Bearer:
         if self.authorities:
             options["ssl.truststore.type"] = "PEM"
             options["ssl.truststore.location"] = f"{place}/{PROVIDER}"
-        words = (f'{name}="{quoted(value)}"' for name, value in options.items() if value)
+        pairs = (f'{name}="{quoted(value)}"' for name, value in options.items() if value)
         return {
             "security.protocol": "SASL_SSL",
             "sasl.mechanism": MECHANISM,
@@ -144,12 +157,13 @@ class Bearer:
             "sasl.oauthbearer.token.endpoint.url": self.endpoint,
             # Not every provider's tokens have `sub`, and brokers require this claim anyway.
             SUBJECT_CLAIM: self.claim,
-            "sasl.jaas.config": f"{_KAFKA}.OAuthBearerLoginModule required {' '.join(words)};",
+            "sasl.jaas.config": f"{_KAFKA}.OAuthBearerLoginModule required {' '.join(pairs)};",
         }
 
     def librdkafka(self, user: str, place: str) -> dict[str, str]:
-        # Windows has a list of its own. Elsewhere it looks where the machine had one that made it.
-        everybodys = "" if PureWindowsPath(place).drive else "probe"
+        # Windows has its own certificate store. Elsewhere, without "probe", librdkafka looks where
+        # its build machine had the CAs.
+        system_cas = "" if PureWindowsPath(place).drive else "probe"
         return {
             "security.protocol": "sasl_ssl",
             "sasl.mechanism": MECHANISM,
@@ -159,11 +173,13 @@ class Bearer:
             "sasl.oauthbearer.scope": self.scope,
             "sasl.oauthbearer.token.endpoint.url": self.endpoint,
             SUBJECT_CLAIM: self._librdkafka_subject,
-            "https.ca.location": f"{place}/{PROVIDER}" if self.authorities else everybodys,
+            "https.ca.location": f"{place}/{PROVIDER}" if self.authorities else system_cas,
         }
 
     def files(self) -> dict[str, bytes]:
-        """What a bundle has beside others' files."""
+        """Return the files that only OIDC bundles have: the provider's CAs and the login script, if
+        needed.
+        """
         found = {}
         if self.authorities:
             found[PROVIDER] = stores.pem_truststore(self.authorities)

@@ -59,16 +59,16 @@ from strongbox.roles.tls.tokens import (
 )
 
 _REACHED_S, _ANSWERED_S, _AT_ONCE = 5, 15, 20
-# What people write in paths, and clients take as it is.
+# Common mistakes in paths, which clients take literally, and the fix for each.
 _WRITTEN = {
     r"[A-Za-z]:[^\\/]": r"write '/' in place of '\', which is an escape in Java's properties",
     r"[~$%]": "write the full path: clients do not expand '~' or variables",
     r"[\"']|file:": "write the path alone, without quotes and 'file:'",
     ".*\ufffd": "save the properties again as UTF-8",
 }
-# As Kafka finds it, which minds no blanks and empty lines in it.
+# A PEM block as Kafka parses it, which tolerates spaces and empty lines.
 _BLOCK = re.compile(r"-+BEGIN ([A-Z0-9 ]+)-+\s+([A-Za-z0-9/+=\s]+)-+END ")
-# Kafka's numbers and OpenSSL's.
+# Kafka's error codes and operation bits, and OpenSSL's error codes.
 _NO_SUCH_MECHANISM, _NO_LOGIN, _TOPIC_DENIED, _GROUP_DENIED = 33, 34, 29, 30
 _READ, _WRITE = 1 << 3, 1 << 4
 _OUT_OF_DATE, _OTHER_NAME = (9, 10), (62, 64)
@@ -100,6 +100,7 @@ Found = TypeVar("Found")
 
 
 def check_file(path: Path) -> bytes:
+    """Return a file's content, or raise Problem with a hint at what is wrong with its path."""
     try:
         return path.read_bytes()
     except OSError as error:
@@ -107,7 +108,7 @@ def check_file(path: Path) -> bytes:
 
 
 def how_to_name(path: str) -> str:
-    """What to do about a path that leads to no file."""
+    """Return the likely fix for a path that does not lead to a readable file."""
     for pattern, remedy in _WRITTEN.items():
         if re.match(pattern, path):
             return remedy
@@ -124,7 +125,9 @@ def how_to_name(path: str) -> str:
 
 
 def exposed(path: Path, settings: Mapping[str, str]) -> list[str]:
-    """Files with a secret that everybody on this machine can read."""
+    """Return the client's files that hold a secret and are accessible to every user of this
+    machine.
+    """
     files = {settings.get("ssl.key.location"), settings.get("ssl.keystore.location")}
     if any(re.search("password|secret|key.pem", name) for name in settings):
         files.add(str(path))
@@ -136,15 +139,20 @@ def open_to_all(file: str) -> bool:
 
 
 def name_of(path: Path, settings: Mapping[str, str]) -> str:
-    """The client's own, which each file of a bundle begins with."""
+    """Return the client's name: its SASL user name, or the principal in a bundle file's first
+    comment.
+    """
     for file in (path, Path(__file__).with_name("librdkafka.properties")):
-        said = re.search(rb"User:(\S+) of cluster ", check_file(file) if file.exists() else b"")
-        if said and "sasl.username" not in settings:
-            return said[1].decode()
+        header = re.search(rb"User:(\S+) of cluster ", check_file(file) if file.exists() else b"")
+        if header and "sasl.username" not in settings:
+            return header[1].decode()
     return settings.get("sasl.username", "NAME")
 
 
 def check_messages(path: Path) -> str:
+    """Check that ``messages.properties`` is readable, and that the key files it names exist and are
+    private.
+    """
     try:
         settings = of_librdkafka(check_file(path).decode("utf-8-sig"))
     except UnicodeError:
@@ -164,7 +172,10 @@ def check_messages(path: Path) -> str:
 
 
 def pem_in(settings: Mapping[str, str], name: str) -> str:
-    """PEM that stands in a file or in the properties themselves; empty when there is none.
+    """Return the PEM text that the properties configure, inline, as a file or as PKCS#12; "" if
+    none.
+
+    Raises Problem for a format that the client could not read.
 
     :param name: `ca`, `certificate` or `key`.
     """
@@ -172,7 +183,7 @@ def pem_in(settings: Mapping[str, str], name: str) -> str:
     store = f"ssl.{'truststore' if name == 'ca' else 'keystore'}"
     password = settings.get(f"{store}.password", "")
     text = check_file(Path(file)).decode("latin-1") if file else settings.get(f"ssl.{name}.pem", "")
-    packed = settings.get(f"{store}.location", "")
+    store_file = settings.get(f"{store}.location", "")
     if for_java(settings):
         if settings.get(f"{store}.type") != "PEM":
             if "-----BEGIN " in text:
@@ -192,11 +203,11 @@ def pem_in(settings: Mapping[str, str], name: str) -> str:
         raise Problem(f"{file} is DER, and clients need PEM", remedy)
     if file and "-----BEGIN " not in text:
         raise Problem(f"{file} is not a PEM file in UTF-8", f"save it as one, or {_RENEW}")
-    return opened(packed, password) if packed and not text else text
+    return opened(store_file, password) if store_file and not text else text
 
 
 def opened(store: str, password: str) -> str:
-    """What is in a PKCS#12 store."""
+    """Return the contents of a PKCS#12 store as PEM, using openssl."""
     found = said_by("openssl", "pkcs12", "-in", store, "-nodes", "-passin", "stdin", told=password)
     if not found:
         what = f"{store} is not a PEM file, and openssl cannot open it with its password"
@@ -209,41 +220,48 @@ def opened(store: str, password: str) -> str:
 
 
 def said_by(*program: str, told: str = "") -> str:
-    """Nothing when it is not here, or fails."""
+    """Run a program with *told* on stdin and return its output; "" if it is missing or fails."""
     try:
-        said = subprocess.run(program, input=f"{told}\n".encode(), capture_output=True, check=True)
+        result = subprocess.run(
+            program, input=f"{told}\n".encode(), capture_output=True, check=True
+        )
     except (OSError, subprocess.CalledProcessError):
         return ""
-    return said.stdout.decode("latin-1")
+    return result.stdout.decode("latin-1")
 
 
 def trusting(settings: Mapping[str, str]) -> ssl.SSLContext:
-    made, java = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT), for_java(settings)
+    """Return a TLS context that verifies brokers as the client would, without a client
+    certificate.
+    """
+    context, java = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT), for_java(settings)
     if java:
-        made.verify_flags |= PARTIAL_CHAIN
+        context.verify_flags |= PARTIAL_CHAIN
     rule, no_rule = "ssl.endpoint.identification.algorithm", "" if java else "none"
-    names = settings.get(rule, "https").lower()
-    if names not in ("https", no_rule):
-        raise Problem(f"{rule} is '{names}', which the client does not know", "set it to https")
-    made.check_hostname = names != no_rule
+    algorithm = settings.get(rule, "https").lower()
+    if algorithm not in ("https", no_rule):
+        raise Problem(f"{rule} is '{algorithm}', which the client does not know", "set it to https")
+    context.check_hostname = algorithm != no_rule
     if settings.get("enable.ssl.certificate.verification") == "false":
-        made.check_hostname, made.verify_mode = False, ssl.CERT_NONE
+        context.check_hostname, context.verify_mode = False, ssl.CERT_NONE
     trusted = pem_in(settings, "ca")
     if java and not trusted:
         trusted = said_by("keytool", "-list", "-rfc", "-cacerts", "-storepass", "changeit")
     if not trusted:
-        made.load_default_certs()
-        return made
+        context.load_default_certs()
+        return context
     try:
-        made.load_verify_locations(cadata=trusted.encode("ascii", "replace").decode())
+        context.load_verify_locations(cadata=trusted.encode("ascii", "replace").decode())
     except ssl.SSLError:
         file = settings.get("ssl.ca.location", "ssl.ca.pem")
         raise Problem(f"{file} has no usable certificate", _RENEW) from None
-    return made
+    return context
 
 
 def identity(path: Path) -> tuple[dict[str, str], ssl.SSLContext]:
-    """A client's settings, and whom it trusts and what it shows."""
+    """Read and validate a client's properties. Return them, and a TLS context with its CAs and
+    certificate.
+    """
     try:
         settings = settings_in(check_file(path))
     except ValueError as error:
@@ -254,45 +272,54 @@ def identity(path: Path) -> tuple[dict[str, str], ssl.SSLContext]:
         raise Problem(f"security.protocol is {protocol}, and brokers speak TLS only", _AS_GIVEN)
     if not servers(settings):
         raise Problem("bootstrap.servers is not set", _AS_GIVEN)
-    made = trusting(settings)
+    context = trusting(settings)
     if pem_in(settings, "certificate") or pem_in(settings, "key"):
-        show(made, settings)
-    return settings, made
+        show(context, settings)
+    return settings, context
 
 
 def show(made: ssl.SSLContext, settings: Mapping[str, str]) -> None:
-    """Has it show the client's own certificate."""
+    """Load the client's certificate and key into a TLS context; raise Problem if they are
+    unusable.
+    """
     chain, key = pem_in(settings, "certificate"), pem_in(settings, "key")
     name = settings.get("ssl.certificate.location", "the properties")
-    of_key, password = settings.get("ssl.key.location", name), settings.get("ssl.key.password", "")
+    key_name, password = (
+        settings.get("ssl.key.location", name),
+        settings.get("ssl.key.password", ""),
+    )
     check_date(name, chain)
     if for_java(settings) and settings.get("ssl.keystore.type") == "PEM":
         if re.search(r"BEGIN (RSA|EC|DSA) \w+ KEY", key):
-            remedy = f"put what `openssl pkcs8 -topk8 -nodes -in {of_key}` prints in its place"
-            raise Problem(f"the key in {of_key} is not PKCS#8, and Java reads no other", remedy)
+            remedy = f"put what `openssl pkcs8 -topk8 -nodes -in {key_name}` prints in its place"
+            raise Problem(f"the key in {key_name} is not PKCS#8, and Java reads no other", remedy)
         if password and "BEGIN PRIVATE" in key:
-            what = f"the key in {of_key} is not encrypted, but ssl.key.password is set"
+            what = f"the key in {key_name} is not encrypted, but ssl.key.password is set"
             raise Problem(what, "remove ssl.key.password")
     try:
-        with in_memory(chain.encode(), name) as first, in_memory(key.encode(), of_key) as second:
-            # Without a password Python would ask for it.
-            made.load_cert_chain(first, second, password)
+        with (
+            in_memory(chain.encode(), name) as chain_file,
+            in_memory(key.encode(), key_name) as key_file,
+        ):
+            # Without a password Python would prompt for one.
+            made.load_cert_chain(chain_file, key_file, password)
     except ssl.SSLError as error:
         if error.reason in _OTHER_KEY:
-            what = f"the key in {of_key} is not the key of the first certificate in {name}"
+            what = f"the key in {key_name} is not the key of the first certificate in {name}"
             raise Problem(what, f"put the key's certificate first, or {_SIGNED}") from None
         remedy = f"set ssl.key.password if it has one, or {_SIGNED}"
-        raise Problem(f"the key in {of_key} cannot be read", remedy) from None
+        raise Problem(f"the key in {key_name} cannot be read", remedy) from None
 
 
 def check_date(name: str, chain: str) -> None:
+    """Raise Problem if *chain* has no certificate, or if its first one has expired."""
     first = re.search("-----BEGIN CERTIFICATE-----[^-]*-----END CERTIFICATE-----", chain)
     if not first:
         remedy = (
             f"put the key's certificate and any intermediate CA certificates there, or {_SIGNED}"
         )
         raise Problem(f"there is no certificate in {name}", remedy)
-    # It has two times, from when and until when; from the year 2050 on they look different.
+    # The two UTCTime values are notBefore and notAfter. Dates from 2050 on are encoded differently.
     for until in re.findall(rb"\x17\x0d(\d{12})Z", ssl.PEM_cert_to_DER_cert(first[0]))[1:2]:
         if until.decode() < time.strftime("%y%m%d%H%M%S", time.gmtime()):
             what = f"the certificate in {name} has expired (this machine's time is {today()})"
@@ -300,7 +327,7 @@ def check_date(name: str, chain: str) -> None:
 
 
 def servers(settings: Mapping[str, str]) -> list[str]:
-    """Those that a client begins with."""
+    """Return bootstrap.servers as a list of ``host:port``, parsed as the client does."""
     java, protocol = for_java(settings), settings["security.protocol"]
     found = []
     for item in re.split(r"[\s,;]+" if java else r"[\s,]+", settings.get("bootstrap.servers", "")):
@@ -314,11 +341,14 @@ def servers(settings: Mapping[str, str]) -> list[str]:
 
 
 def connect(server: str, using: ssl.SSLContext) -> ssl.SSLSocket:
+    """Open a TLS connection to a broker. Failures other than certificate verification raise
+    Problem.
+    """
     name, _, port = server.rpartition(":")
     name = name.strip("[]")
     try:
         raw = socket.create_connection((name, int(port)), _REACHED_S)
-    except (socket.gaierror, UnicodeError):  # the latter for what no name can be
+    except (socket.gaierror, UnicodeError):  # the latter for a malformed host name
         raise Problem(
             f"this machine finds no address for {name}",
             "correct the host name, or add it to the DNS",
@@ -353,7 +383,7 @@ def connect(server: str, using: ssl.SSLContext) -> ssl.SSLSocket:
 
 
 def names_of(server: str, settings: Mapping[str, str]) -> str:
-    """Those in its certificate."""
+    """Return the subject alternative names in a broker's certificate, separated by commas."""
     using = trusting(settings)
     using.check_hostname = False
     with connect(server, using) as secure:
@@ -376,9 +406,11 @@ def check_token_settings(settings: Mapping[str, str]) -> None:
 def token(
     settings: dict[str, str], wanted: tuple[str, str, str, list[str]] | None, properties: str = ""
 ) -> str:
-    """Get a token as the client does, and say whose it is.
+    """Fetch a token as the client does, check its claims, and return a line that says whose it is.
 
-    :param wanted: see `wanted_in`.
+    Stores the token in *settings*.
+
+    :param wanted: what brokers expect of a token, see `wanted_in`.
     :param properties: the text of the client's file, whose comments say what brokers require.
     """
     client, secret = (settings.get(f"sasl.oauthbearer.client.{of}", "") for of in ("id", "secret"))
@@ -392,14 +424,14 @@ def token(
         remedy = "put the client ID and secret from the identity provider into the properties"
         raise Problem("the properties have no client ID and secret yet", remedy)
     check_token_settings(settings)
-    place = settings.get("https.ca.location", "")
-    if place and place != "probe":
-        check_file(Path(place))
+    ca_location = settings.get("https.ca.location", "")
+    if ca_location and ca_location != "probe":
+        check_file(Path(ca_location))
     form = {"grant_type": "client_credentials", "scope": settings.get("sasl.oauthbearer.scope", "")}
     try:
-        found = ask_provider(
+        response = ask_provider(
             settings["sasl.oauthbearer.token.endpoint.url"],
-            "" if place == "probe" else place,
+            "" if ca_location == "probe" else ca_location,
             {name: value for name, value in form.items() if value},
             f"{client}:{secret}",
         )
@@ -410,18 +442,18 @@ def token(
                 f"compare the client ID {client} and its secret with those at the identity provider"
             )
         raise Problem(f"it gives {client} no token: {refused.args[0]}", remedy) from None
-    settings["token"] = str(found.get("access_token", ""))
+    settings["token"] = str(response.get("access_token", ""))
     claims = claims_of(settings["token"])
     check_for_client(claims, settings, wanted[2] if wanted else "CLAIM")
     if not wanted:
         return "a token"
-    said = judged(claims, *wanted)
+    summary = judged(claims, *wanted)
     check_rules(claims, properties)
-    if wanted[3][0].startswith("@"):  # all people have one bundle
+    if wanted[3][0].startswith("@"):  # all users share one bundle
         settings["sasl.username"] = str(claims[wanted[2]]).lower()
     else:
         settings["token.user.claims"] = " and ".join(user_claims(claims, properties))
-    return said
+    return summary
 
 
 def explain_refusal(settings: Mapping[str, str]) -> None:
@@ -434,7 +466,9 @@ def explain_refusal(settings: Mapping[str, str]) -> None:
 
 
 def enter(talk: Callable[[bytes], bytes], settings: dict[str, str]) -> None:
-    """With a token or a password, or finds that none is asked for."""
+    """Authenticate with the client's token or SCRAM password, or verify that the broker requires no
+    SASL.
+    """
     if "token" in settings:
         try:
             log_in_with(talk, settings["token"])
@@ -448,19 +482,19 @@ def enter(talk: Callable[[bytes], bytes], settings: dict[str, str]) -> None:
         return
     name, password = settings.get("sasl.username", ""), settings.get("sasl.password", "")
     mechanism = settings.get("sasl.mechanism", "GSSAPI")
-    logs_in = settings["security.protocol"].upper() == "SASL_SSL"
-    if logs_in and not (name and password):
+    uses_sasl = settings["security.protocol"].upper() == "SASL_SSL"
+    if uses_sasl and not (name and password):
         raise Problem("the properties have no user name and password", _AS_GIVEN)
     try:
-        if logs_in:
+        if uses_sasl:
             log_in_as(talk, name, mechanism, password)
         else:
             log_in_by(talk, "")
     except FrameError as error:
-        if not logs_in and error.code == _NO_LOGIN:
+        if not uses_sasl and error.code == _NO_LOGIN:
             return
         what, remedy = f"it does not authenticate {name}: {error}", _OPERATOR
-        if not logs_in:
+        if not uses_sasl:
             what, remedy = "it requires a password", _PLACE
         elif error.code == _NO_LOGIN:
             what, remedy = "it does not accept passwords", _PLACE
@@ -473,7 +507,10 @@ def enter(talk: Callable[[bytes], bytes], settings: dict[str, str]) -> None:
 
 
 def ask(settings: dict[str, str], using: ssl.SSLContext, server: str, frame: bytes) -> bytes:
-    """What a broker answers to this client."""
+    """Connect and authenticate as the client, send one request, and return the response.
+
+    Raises Problem with the likely cause of any TLS or connection failure.
+    """
     try:
         with connect(server, using) as secure:
             talk = partial(ask_over, secure)
@@ -495,7 +532,7 @@ def ask(settings: dict[str, str], using: ssl.SSLContext, server: str, frame: byt
         what, remedy = _SILENT
     except ssl.SSLError as error:
         what, remedy = "it refuses this client's certificate", f"{_PLACE}, or {_SIGNED}"
-        # Java says the first when it gets none, OpenSSL the other.
+        # Without a client certificate, Java sends the first alert and OpenSSL the second.
         if error.reason in ("SSLV3_ALERT_BAD_CERTIFICATE", "TLSV13_ALERT_CERTIFICATE_REQUIRED"):
             what, remedy = "it requires a client certificate", _PLACE
     except OSError:
@@ -506,7 +543,9 @@ def ask(settings: dict[str, str], using: ssl.SSLContext, server: str, frame: byt
 
 
 def allowing(talk: Callable[[bytes], bytes], name: str, rights: object) -> str:
-    """How somebody who was denied something is allowed more."""
+    """Return advice for a client that was denied access: the ACLs to declare, or that it may be
+    revoked.
+    """
     declare = f"access_acls = { {name: rights} }"
     with suppress(FrameError):
         if not metadata(talk(describe_cluster())).partitions:
@@ -521,42 +560,46 @@ def allowing(talk: Callable[[bytes], bytes], name: str, rights: object) -> str:
 def check_topic(
     talk: Callable[[bytes], bytes], topic: str, in_group: bool, allow: Callable[[], str]
 ) -> str:
-    """What this client may do with it; ``allow`` tells how somebody allows more."""
+    """Return whether the client may read or write a topic, as text; raise Problem if it cannot use
+    it.
+
+    :param allow: returns the advice for a missing ACL.
+    """
     try:
-        found = metadata(talk(describe_cluster([topic])))
+        response = metadata(talk(describe_cluster([topic])))
     except FrameError as error:
         if error.code != _TOPIC_DENIED:
             raise Problem(str(error), _OPERATOR) from None
         raise Problem("this client is not authorized for it", allow()) from None
-    if topic not in found.operations:
+    if topic not in response.operations:
         raise Problem("there is no such topic", f"{_OPERATOR} to create it")
-    if any(part.leader < 0 for part in found.partitions):
+    if any(part.leader < 0 for part in response.partitions):
         raise Problem("one of its partitions has no leader", f"{_OPERATOR}: a broker may be down")
-    reads, writes = (found.operations[topic] & bit for bit in (_READ, _WRITE))
+    reads, writes = (response.operations[topic] & bit for bit in (_READ, _WRITE))
     if not (reads if in_group else reads or writes):
         raise Problem("this client may not read it (no Read ACL)", allow())
     return "may read and write" if reads and writes else f"may only {'read' if reads else 'write'}"
 
 
 def check_group(talk: Callable[[bytes], bytes], group: str, allow: Callable[[], str]) -> str:
-    # As a member that there is none of, so nothing comes of it.
+    # A heartbeat from a member that does not exist tests the ACL without any effect.
     if HEARTBEAT(talk, group, -1, "")["result"] == _GROUP_DENIED:
         raise Problem("this client may not join it (no Read ACL on the group)", allow())
     return "may join it"
 
 
 def tell(what: str, look: Callable[[], Found], remedy: str = "") -> Found | None:
-    """What was found, or None after a problem.
+    """Run the check *look*, print ``ok`` or ``FAIL``, and return its result, or None if it failed.
 
-    :param remedy: whatever the problem is.
+    :param remedy: printed in place of the problem's own remedy.
     """
     try:
-        found = look()
+        result = look()
     except Problem as problem:
         print(f"FAIL  {what}: {problem.args[0]}\n      {remedy or problem.args[1]}")
         return None
-    print(f"ok    {what}" + (f": {found}" if isinstance(found, str) else ""))
-    return found
+    print(f"ok    {what}" + (f": {result}" if isinstance(result, str) else ""))
+    return result
 
 
 def main() -> int:
@@ -566,16 +609,16 @@ def main() -> int:
     parser.add_argument("--topic", help="a topic that the client reads or writes")
     parser.add_argument("--group", help="the client's consumer group")
     parser.add_argument("properties", nargs="?", type=Path, help="the client's properties")
-    given = parser.parse_args()
-    # Names in files may have characters that a terminal has not.
+    args = parser.parse_args()
+    # Names from files may have characters that the terminal cannot encode.
     cast(TextIOWrapper, sys.stdout).reconfigure(errors="backslashreplace")
     beside = [Path(__file__).with_name(f"{name}.properties") for name in ("client", "librdkafka")]
-    path = given.properties or next(filter(Path.exists, beside), beside[0])
+    path = args.properties or next(filter(Path.exists, beside), beside[0])
 
     client = tell(str(path), partial(identity, path))
     if client is None:
         return 1
-    settings, using = client
+    settings, context = client
     if settings.get("sasl.mechanism") == MECHANISM:
         text = check_file(path).decode("latin-1")
         provider = settings.get("sasl.oauthbearer.token.endpoint.url", "the provider")
@@ -589,7 +632,7 @@ def main() -> int:
         results.append(tell(str(messages), partial(check_messages, messages)))
 
     def addresses(server: str) -> list[str]:
-        answer = ask(settings, using, server, describe_cluster([]))
+        answer = ask(settings, context, server, describe_cluster([]))
         return list(metadata(answer).brokers.values())
 
     def visit(servers: list[str], why: str = "", remedy: str = "") -> dict[str, list[str] | None]:
@@ -597,28 +640,30 @@ def main() -> int:
             waiting = {server: pool.submit(addresses, server) for server in servers}
             return {server: tell(server + why, it.result, remedy) for server, it in waiting.items()}
 
-    told = visit(servers(settings))
-    others = {address for found in told.values() for address in found or ()} - told.keys()
+    advertised = visit(servers(settings))
+    others = {
+        address for found in advertised.values() for address in found or ()
+    } - advertised.keys()
     why, remedy = (
         ", advertised by the brokers",
         f"{_OPERATOR} to check `advertised` of the listener",
     )
-    results += [*told.values(), *visit(sorted(others), why, remedy).values()]
+    results += [*advertised.values(), *visit(sorted(others), why, remedy).values()]
     # This Python's TLS library is not the client's: either may have what the other lacks.
-    reached = [server for server, found in told.items() if found] or list(_REFUSED_HANDSHAKE)
+    reached = [server for server, found in advertised.items() if found] or list(_REFUSED_HANDSHAKE)
     if reached and is_hybrid_only(reached[0]):
         results.append(tell("key exchange", partial(check_runtime, for_java(settings))))
-    topic = given.topic or "TOPIC"
-    rights = {"consumes": topic, "groups": given.group} if given.group else {"produces": topic}
-    for server in [server for server, found in told.items() if found][:1]:
-        talk = partial(ask, settings, using, server)
+    topic = args.topic or "TOPIC"
+    rights = {"consumes": topic, "groups": args.group} if args.group else {"produces": topic}
+    for server in [server for server, found in advertised.items() if found][:1]:
+        talk = partial(ask, settings, context, server)
         allow = partial(allowing, talk, name_of(path, settings), rights)
-        if given.topic:
-            look = partial(check_topic, talk, given.topic, bool(given.group), allow)
-            results.append(tell(f"topic {given.topic}", look))
-        if given.group:
+        if args.topic:
+            topic_check = partial(check_topic, talk, args.topic, bool(args.group), allow)
+            results.append(tell(f"topic {args.topic}", topic_check))
+        if args.group:
             results.append(
-                tell(f"group {given.group}", partial(check_group, talk, given.group, allow))
+                tell(f"group {args.group}", partial(check_group, talk, args.group, allow))
             )
     return int(None in results)
 

@@ -40,6 +40,9 @@ def is_hybrid_only(server: str) -> bool:
 
 
 def python_refused() -> Problem:
+    """Return the Problem for a Python whose OpenSSL lacks the hybrid key exchange that a listener
+    requires.
+    """
     return Problem(
         f"it {_HYBRID_ONLY}, which this Python's {ssl.OPENSSL_VERSION} does not offer",
         "run check.py with a Python that has OpenSSL 3.5 or later. The client's own Java or "

@@ -1,8 +1,8 @@
-"""The folder that a client or an operator gets: identity, trust and ready client properties.
+"""Writes a client bundle: the folder with a client's credentials, truststore and properties files.
 
-Paths in the properties are absolute, because Java and librdkafka resolve relative ones against
-the directory that the program was started in. A folder that will be used elsewhere is written for
-that place (``location``).
+Paths in the properties are absolute, because Java and librdkafka resolve relative ones against the
+program's working directory. A bundle that will be used elsewhere is written with the paths that it
+has there (``location``).
 """
 
 from __future__ import annotations
@@ -42,20 +42,20 @@ KEYSTORE_12, TRUSTSTORE_12, PASSWORD = "keystore.p12", "truststore.p12", "passwo
 JAVA, JAVA_12 = "client.properties", "client-pkcs12.properties"
 SPRING = "client-spring.properties"
 LIBRDKAFKA = "librdkafka.properties"
-# Tells the application's owner why it does not connect.
+# The script that diagnoses why a client cannot connect.
 CHECK = "check.py"
-# Where an application puts a key that others have certified. No part of a bundle, so that none is
-# ever written over it.
+# Where an application puts a key with a certificate from an external CA. Not in `FILES`, so a
+# bundle is never written over it.
 OWN, OWN_12 = "own.pem", "own.p12"
-# git leaves the whole folder out, wherever it lies.
+# Makes Git ignore the whole folder, wherever it is.
 IGNORE = ".gitignore"
 FILES = frozenset((
     IGNORE, CHECK, KEYSTORE, TRUSTSTORE, KEYSTORE_12, TRUSTSTORE_12, PASSWORD, JAVA, JAVA_12,
     SPRING, LIBRDKAFKA,
 ))  # fmt: skip
-# Prometheus'.
+# The files for Prometheus.
 IDENTITY, TRUSTED = "identity.pem", "trusted.pem"
-# Only of applications that encrypt messages.
+# Only for applications that encrypt messages.
 SIGNING_KEY, MESSAGES, JAVA_MESSAGES, SPRING_MESSAGES = (
     "writer.pem",
     "messages.properties",
@@ -63,9 +63,9 @@ SIGNING_KEY, MESSAGES, JAVA_MESSAGES, SPRING_MESSAGES = (
     "client-messages-spring.properties",
 )
 _MAY_HOLD = FILES | {SIGNING_KEY, MESSAGES, JAVA_MESSAGES, SPRING_MESSAGES, PROVIDER, LOGIN}
-# For clients that know nothing of tokens.
+# Files for old Java clients, which do not support OIDC; left out of OIDC bundles.
 _OLD = {JAVA_12, TRUSTSTORE_12, PASSWORD}
-# What Spring Boot would set itself if it were told in the way of all others.
+# Properties that Spring Boot sets itself, so they need Spring's own names.
 _SPRING = {
     "bootstrap.servers": "bootstrap-servers",
     "value.serializer": "producer.value-serializer",
@@ -73,7 +73,7 @@ _SPRING = {
     "enable.auto.commit": "consumer.enable-auto-commit",
 }
 
-# A setting of Java's and librdkafka's, and why it is there.
+# A property of both Java and librdkafka, and the comment that explains it in the files.
 COMPRESSION, LZ4 = "compression.type", "lz4"
 _COMPRESSED = (
     f"# {COMPRESSION} reduces the load on brokers: remove it if messages are encrypted, or if the "
@@ -84,17 +84,21 @@ _OWNER = re.compile(r"User:\S+ of cluster [a-z0-9-]+(?: on [A-Z0-9]+)?")
 _PLACE = re.compile(rf"^ssl\.ca\.location=((?:[A-Za-z]:)?/.*)/{TRUSTSTORE}$", re.MULTILINE)
 _BOOTSTRAP = re.compile(r"(\[[0-9A-Fa-f:.]+\]|[A-Za-z0-9.-]+):[0-9]{1,5}")
 
-#: From a bundle's folder as it was before, the place that its paths name, and its files to more.
+#: Returns extra files, given the bundle's previous folder, the folder in its paths, and its files.
 More = Callable[[Path, str, Mapping[str, bytes]], Mapping[str, bytes]]
 
 
 class BundleError(OperatorError):
-    """A bundle that was not written; one line with the reason. What was there stays."""
+    """A bundle could not be written. The message is one line; an existing bundle is left
+    as it was.
+    """
 
 
 @dataclass(frozen=True)
 class Login:
-    """With what a user logs in, in place of a certificate or beside one."""
+    """A user's SASL/SCRAM credentials, used instead of a client certificate or in
+    addition to one.
+    """
 
     mechanism: str
     password: Secret
@@ -122,14 +126,14 @@ class Login:
 
 @dataclass(frozen=True)
 class Client:
-    """Somebody outside the inventory who connects to the cluster.
+    """An application, user or operator outside the inventory, for whom a bundle is written.
 
-    :param operator: it connects to the INTERNAL listener, and ``cluster`` signs for it; for others
-        that is CLIENT, and ``clients``.
-    :param listener: that it connects to, if it is neither of these.
-    :param login: in place of a certificate, or beside one.
-    :param outside: it has a certificate of an authority outside, and gets none.
-    :param compression: of the messages that it sends, if they are to have any.
+    :param operator: connects to the INTERNAL listener with a certificate from the ``cluster`` CA.
+        Others use CLIENT and the ``clients`` CA.
+    :param listener: the listener to connect to, if it is neither of these.
+    :param login: SCRAM or OIDC credentials, instead of a certificate or in addition to one.
+    :param outside: has a certificate from an external CA, so none is issued.
+    :param compression: the producer's compression.type; empty for none.
     """
 
     name: str
@@ -150,7 +154,7 @@ class Client:
 
 @dataclass(frozen=True)
 class Issuer:
-    """Signs for whoever is outside the inventory, and keeps on record who has what.
+    """Issues certificates to clients outside the inventory, and records who has which.
 
     :param unanchored: the passphrase is not available, so manifests are only checked for
         consistency, and output folders stay unsigned. The command must warn of that.
@@ -181,12 +185,16 @@ class Issuer:
         return self.keyring.issue(spec, self.authority(spec), self.lifetime, self.now)
 
     def proven(self, name: AuthorityName) -> Manifest:
-        """Return a CA's manifest, proven with the passphrase."""
+        """Return a CA's manifest, verified with the passphrase unless the issuer is
+        ``unanchored``.
+        """
         found = manifest.load(self.authorities, name, self.now)
         return found if self.unanchored else found.prove(self.keyring)
 
     def trusted(self, name: AuthorityName) -> tuple[x509.Certificate, ...]:
-        """Return the proven CA certificates, external roots included, for a bundle's truststore."""
+        """Return the verified CA certificates, external roots included, for a bundle's
+        truststore.
+        """
         roots = self.proven(name).roots
         return (*self.authorities.trusted(name, self.now), *roots)
 
@@ -206,8 +214,13 @@ class Issuer:
             )
 
     def hand_over(self, identity: Identity, write: Callable[[], None]) -> None:
-        """First comes the one after which a failure does no harm: nobody may have an identity that
-        is not on record, nor be on record as renewed without having the new one."""
+        """Record an issued identity and call *write*, in the order that is safe if the second step
+        fails.
+
+        A new identity is recorded first, so that none exists unrecorded. A renewal is written
+        first, so that none is recorded that the client does not have.
+        . Issuer.hand_over
+        """
         folder, who = self.authorities.folder, (identity.name, identity.operator, identity.listener)
         if not self.unanchored:
             self.sign(identity.authority, manifest.output_entry(identity, identity.told.out))
@@ -220,9 +233,13 @@ class Issuer:
 
 @dataclass(frozen=True)
 class Bundle:
-    """A bundle as written; ``certificate`` is the authority's own without one, ``place`` the folder
-    in its files' paths, ``in_doubt`` whether only former files told that, ``login`` with what it
-    logs in."""
+    """A client bundle that has been written.
+
+    :param certificate: the client's certificate, or the CA's if the client has none.
+    :param place: the folder that the paths in its files refer to.
+    :param in_doubt: *place* was taken from the previous bundle's files, and may be outdated.
+    :param login: its SCRAM or OIDC credentials, if any.
+    """
 
     folder: Path
     principal: str
@@ -233,7 +250,7 @@ class Bundle:
 
 
 def check_name(name: str) -> None:
-    """:raises BundleError: for a name that no client can have."""
+    """Raise BundleError if *name* is not a valid client name."""
     try:
         client_name(name)
     except ValueError as error:
@@ -251,13 +268,12 @@ def create(
     renew: bool = False,
     more: More = lambda *_: {},
 ) -> Bundle:
-    """Issues an identity and writes ``<parent>/<name>/`` complete or not at all.
+    """Issue a client's credentials and write its bundle to ``<parent>/<name>/``, atomically.
 
-    + location: absolute folder in which it will be used, if not the one it is written to
-    + days: that its certificate lasts, if not as the issuer says
-    + renew: replaces what is there; location and days stay unless they are given, and so does what
-      the owner has put into the properties
-    + more: files that it gets beside its own
+    + location: the absolute folder in which the bundle will be used, if not where it is written
+    + days: the certificate's lifetime, if not the issuer's default
+    + renew: replace an existing bundle; keeps location and days unless given, and the owner's edits
+    + more: returns extra files for the bundle
     """
     check_name(client.name)
     for server in bootstrap:
@@ -267,23 +283,23 @@ def create(
                 "or `advertised` of its listener"
             )
     target = (parent / client.name).absolute()
-    place, authorities = place_of(target, location), issuer.authorities
+    used_at, authorities = place_of(target, location), issuer.authorities
     spec = client.spec(authorities.cluster)
     certificate = issuer.authority(spec).certificate
-    on = f" on {client.listener}" if client.listener else ""
-    owner = f"{client.principal} of cluster {authorities.cluster}{on}"
+    listener_suffix = f" on {client.listener}" if client.listener else ""
+    owner = f"{client.principal} of cluster {authorities.cluster}{listener_suffix}"
     in_doubt = False
     try:
         with _locked(target.parent):
             _recover(target)
-            who = (client.name, client.operator, client.listener)
-            before = identities.last(authorities.folder, *who)
-            _check_free(target, renew, before is not None, owner)
+            client_key = (client.name, client.operator, client.listener)
+            previous = identities.last(authorities.folder, *client_key)
+            _check_free(target, renew, previous is not None, owner)
             if renew:
-                told = before.told if before else Told()
-                location, in_doubt = place_before(location, told, target / LIBRDKAFKA, _PLACE)
-                place, days = place_of(target, location), days or told.days
-                client = _as_before(client, target, told)
+                options = previous.told if previous else Told()
+                location, in_doubt = place_before(location, options, target / LIBRDKAFKA, _PLACE)
+                used_at, days = place_of(target, location), days or options.days
+                client = _as_before(client, target, options)
             if days and days > LONGEST_LEAF:
                 raise BundleError(
                     f"{client.principal}: a lifetime of {days} days exceeds the maximum of "
@@ -295,11 +311,11 @@ def create(
             has_certificate = not client.outside and (not client.login or client.login.certificate)
             leaf = issuer.issue(spec) if has_certificate else None
             certificate = leaf.certificate if leaf else certificate
-            contents = render(client, leaf, trusted, place, bootstrap, owner)
-            contents |= more(target, place, contents)
-            told = Told(str(parent), location and place, days, client.compression)
+            contents = render(client, leaf, trusted, used_at, bootstrap, owner)
+            contents |= more(target, used_at, contents)
+            options = Told(str(parent), location and used_at, days, client.compression)
             identity = Identity(
-                client.name, client.operator, certificate, trusted, client.listener, told
+                client.name, client.operator, certificate, trusted, client.listener, options
             )
             issuer.hand_over(identity, lambda: _write(target, contents))
     except OSError as error:
@@ -307,14 +323,16 @@ def create(
             f"{error.filename or target}: {error.strerror}: the client bundle was not finished; "
             "check permissions and free space, then run again"
         ) from None
-    return Bundle(target, client.principal, certificate, place, in_doubt, client.login)
+    return Bundle(target, client.principal, certificate, used_at, in_doubt, client.login)
 
 
 def _as_before(client: Client, folder: Path, told: Told) -> Client:
-    """With what its owner has changed in the former bundle, in whichever of the files."""
+    """Return the client with the compression and OIDC settings that its owner edited in the old
+    bundle.
+    """
     former = []
     for path in (folder / name for name in (JAVA, JAVA_12, SPRING, LIBRDKAFKA)):
-        # What a client cannot read is nobody's.
+        # Skip a file that no client could read: it cannot have been in use.
         with suppress(FileNotFoundError, ValueError):
             former.append(settings_in(path.read_bytes()))
     chosen = [settings.get(COMPRESSION, "") for settings in former]
@@ -327,7 +345,7 @@ def _as_before(client: Client, folder: Path, told: Told) -> Client:
 
 
 def for_prometheus(folder: Path, issuer: Issuer) -> None:
-    """Writes into the folder what Prometheus shows hosts, and whom it trusts."""
+    """Issue a client certificate for Prometheus, and write it and the trusted CAs into *folder*."""
     spec = leaves.prometheus(issuer.authorities.cluster)
     trusted = issuer.trusted(spec.authority)
     leaf = issuer.issue(spec)
@@ -349,16 +367,20 @@ def render(
     bootstrap: Sequence[str],
     owner: str,
 ) -> dict[str, bytes]:
-    """The bundle's files, with *place* as the folder in their paths."""
+    """Return the contents of a bundle's files by name, with *place* as the folder in
+    their paths.
+    """
     login, user = client.login, client.name
-    tokens = login if isinstance(login, Bearer) else None
+    oauth = login if isinstance(login, Bearer) else None
     password = stores.new_password()
     until = f", until {leaf.certificate.not_valid_after_utc:%Y-%m-%d}" if leaf else ""
     title = f"{owner}{until}."
     notes = [f"# The paths must be absolute: change {place} in all of them when the folder moves."]
-    # The password stands in the file itself: clients that cannot read PEM stores mostly cannot
+    # The password is in the properties file itself: most clients that cannot read PEM stores cannot
     # resolve references to another file either.
-    closed = ["# This file holds the password of the stores: keep it as private as the keystore."]
+    pkcs12_notes = [
+        "# This file holds the password of the stores: keep it as private as the keystore."
+    ]
     keys = (OWN, OWN_12) if client.outside else (KEYSTORE, KEYSTORE_12) if leaf else ()
     notes += login.notes if login else ()
     notes += [_COMPRESSED] if client.compression else ()
@@ -367,15 +389,15 @@ def render(
             "# Put the application's key (PKCS#8, not encrypted), its certificate and any "
             f"intermediate CA certificates into {OWN}, as PEM."
         )
-        closed.append(
+        pkcs12_notes.append(
             f"# Then: openssl pkcs12 -export -in {OWN} -out {OWN_12} -passout file:{PASSWORD}"
         )
-    # Older ones ask for the password of a key in PEM, and then refuse one that has none.
-    since = "3.9" if tokens else "3.3" if keys else "2.7"
-    since_c = f"{tokens.librdkafka_since if tokens else '1.1'} on"
+    # Older Java clients require a password for a PEM key, and then reject an unencrypted key.
+    java_since = "3.9" if oauth else "3.3" if keys else "2.7"
+    librdkafka_since = f"{oauth.librdkafka_since if oauth else '1.1'} on"
     if isinstance(login, Login):  # Kafka 4 refuses the SCRAM nonce of older ones
-        since_c += ", with Kafka 4 brokers from 2.6.1 on"
-    java = f"# Java clients from Kafka {since} on"
+        librdkafka_since += ", with Kafka 4 brokers from 2.6.1 on"
+    java = f"# Java clients from Kafka {java_since} on"
     java_12 = "# Java clients before that, with Java 8u301, 11.0.12 or any from 12 on"
     spring = f"# Spring Boot 3, by spring.config.import=file:{place}/{SPRING}"
     servers = ",".join(bootstrap)
@@ -390,32 +412,34 @@ def render(
         **(login.librdkafka(user, place) if login else {}),
         COMPRESSION: client.compression,
     }
-    stored = {
+    keystores = {
         KEYSTORE: stores.pem_keystore(leaf),
         KEYSTORE_12: stores.pkcs12_keystore(leaf, password),
     } if leaf else {}  # fmt: skip
     compressed = {COMPRESSION: client.compression}
-    more = compressed | (login.java(user, place) if login else {})
-    settings = _java(servers, place, keys) | more
-    made = {
+    extra_settings = compressed | (login.java(user, place) if login else {})
+    settings = _java(servers, place, keys) | extra_settings
+    contents = {
         IGNORE: b"*\n",
-        **stored,
+        **keystores,
         TRUSTSTORE: stores.pem_truststore(trusted),
         TRUSTSTORE_12: stores.pkcs12_truststore(trusted, password),
         PASSWORD: password.encode(),
         JAVA: java_properties([f"{java}: {title}", *notes], settings),
         JAVA_12: java_properties(
-            [f"{java_12}: {title}", *notes, *closed], _java(servers, place, keys, password) | more
+            [f"{java_12}: {title}", *notes, *pkcs12_notes],
+            _java(servers, place, keys, password) | extra_settings,
         ),
         SPRING: java_properties([f"{spring}: {title}", *notes], for_spring(settings)),
         LIBRDKAFKA: _properties(
-            [f"# librdkafka from {since_c} (Python, Go, .NET, C): {title}", *notes], librdkafka
+            [f"# librdkafka from {librdkafka_since} (Python, Go, .NET, C): {title}", *notes],
+            librdkafka,
         ),
         CHECK: program(Path(__file__).with_name("check_client.py")).encode(),
     }
-    if not tokens:
-        return made
-    return {name: data for name, data in made.items() if name not in _OLD} | tokens.files()
+    if not oauth:
+        return contents
+    return {name: data for name, data in contents.items() if name not in _OLD} | oauth.files()
 
 
 def _properties(comments: Iterable[str], values: Mapping[str, str]) -> bytes:
@@ -424,12 +448,13 @@ def _properties(comments: Iterable[str], values: Mapping[str, str]) -> bytes:
 
 
 def _java(servers: str, place: str, keys: Sequence[str], password: str = "") -> dict[str, str]:
-    """
-    :param keys: names of the keystores in PEM and PKCS#12, if there are any.
+    """Return a Java client's bootstrap and TLS properties.
+
+    :param keys: the file names of the PEM and PKCS#12 keystores, if there are any.
     :param password: of the PKCS#12 stores; without one, the PEM stores are used.
     """
     store_type, truststore = ("PKCS12", TRUSTSTORE_12) if password else ("PEM", TRUSTSTORE)
-    own = {
+    keystore_settings = {
         "ssl.keystore.type": store_type,
         "ssl.keystore.location": f"{place}/{keys[bool(password)]}",
         "ssl.keystore.password": password,
@@ -438,7 +463,7 @@ def _java(servers: str, place: str, keys: Sequence[str], password: str = "") -> 
     return {
         "bootstrap.servers": servers,
         "security.protocol": "SSL",
-        **own,
+        **keystore_settings,
         "ssl.truststore.type": store_type,
         "ssl.truststore.location": f"{place}/{truststore}",
         "ssl.truststore.password": password,
@@ -447,8 +472,9 @@ def _java(servers: str, place: str, keys: Sequence[str], password: str = "") -> 
 
 
 def for_spring(settings: Mapping[str, str]) -> dict[str, str]:
-    """A Java client's settings, as Spring Boot reads them."""
-    # It puts other properties in the place of ${NAME}, so a '$' in front of a '{' is one of these.
+    """Convert a Java client's properties to Spring Boot's ``spring.kafka.*`` names."""
+    # Spring expands ${NAME}, so a literal '$' before '{' is written as a placeholder with the
+    # default '$'.
     return {
         f"spring.kafka.{_SPRING.get(name, f'properties.{name}')}": value.replace("${", "${:$}{")
         for name, value in settings.items()
@@ -456,7 +482,7 @@ def for_spring(settings: Mapping[str, str]) -> dict[str, str]:
 
 
 def uncompressed(properties: bytes) -> bytes:
-    """The same file for messages that are encrypted, of which nothing can be made smaller."""
+    """Remove compression.type from a properties file, as encrypted messages do not compress."""
     return re.sub(rb"(?m)^(# |spring\.kafka\.properties\.)?compression\.type.*\n", b"", properties)
 
 
@@ -473,14 +499,14 @@ def _ascii(text: str) -> str:
 
 
 def place_of(folder: Path, location: str) -> str:
-    """Where a bundle's files say that they are.
+    """Return the validated absolute folder that the paths in a bundle's files refer to.
 
-    :param location: absolute folder in which it will be used, if not that one.
+    :param location: the folder in which the bundle will be used; empty for *folder* itself.
     """
     location = location or str(folder.absolute())
     windows = PureWindowsPath(location)
     if windows.drive and windows.is_absolute():
-        location = windows.as_posix()  # read there too, and nowhere an escape
+        location = windows.as_posix()  # Windows accepts '/', which needs no escaping
     elif not location.startswith("/"):
         raise BundleError(
             f"location {location!r} is not an absolute path: give --location the folder's full "
@@ -495,11 +521,14 @@ def place_of(folder: Path, location: str) -> str:
 
 
 def place_before(location: str, told: Told, file: Path, place: re.Pattern[str]) -> tuple[str, bool]:
-    """Where files are used that are written again, empty for their folder, and whether only they
-    say so: the folder may have been moved since.
+    """Return the location for a renewed bundle ("" for its own folder), and whether it is
+    uncertain.
 
-    :param location: that was given now.
-    :param file: of an earlier release, which wrote down nothing else.
+    It is uncertain if only the old files name it, because the folder may have moved since.
+
+    :param location: the location given for this renewal, which takes precedence.
+    :param file: an old file in which *place* finds the location; earlier releases did not record
+        it.
     """
     if location or told.out:
         return location or told.location, False
@@ -510,7 +539,7 @@ def place_before(location: str, told: Told, file: Path, place: re.Pattern[str]) 
 
 
 def doubt(folder: Path) -> str:
-    """What the operator has to know of such a place."""
+    """Return the warning for a location that was taken from the previous bundle's files."""
     here = shlex.quote(str(folder.absolute()))
     return (
         "that path comes from the previous bundle: if it is used here, run this again with "
@@ -541,7 +570,9 @@ def _locked(parent: Path) -> Iterator[None]:
 
 
 def _recover(target: Path) -> None:
-    """Undoes what a killed run left: half a new bundle, or the old one moved aside."""
+    """Clean up after a killed run: delete a partial new bundle, and restore the old one if it was
+    moved.
+    """
     new, old = _scratch(target, "new"), _scratch(target, "old")
     if new.exists():
         shutil.rmtree(new)
@@ -553,7 +584,10 @@ def _recover(target: Path) -> None:
 
 
 def _check_free(target: Path, renew: bool, known: bool, owner: str) -> None:
-    """:param known: there is something to renew."""
+    """Raise BundleError unless *target* is absent, or is this client's bundle and *renew* is set.
+
+    :param known: the client is on record, so the error can suggest --renew.
+    """
     if target.is_symlink() or (target.exists() and not target.is_dir()):
         raise BundleError(
             f"{target} exists and is not a folder: move it away, or choose another folder with "
@@ -561,10 +595,10 @@ def _check_free(target: Path, renew: bool, known: bool, owner: str) -> None:
         )
     if not target.exists():
         return
-    strangers = sorted({path.name for path in target.iterdir()} - _MAY_HOLD)
-    if strangers:
+    foreign = sorted({path.name for path in target.iterdir()} - _MAY_HOLD)
+    if foreign:
         raise BundleError(
-            f"{target} contains files that are not part of a bundle ({', '.join(strangers[:3])}): "
+            f"{target} contains files that are not part of a bundle ({', '.join(foreign[:3])}): "
             "move them away first"
         )
     if not renew:

@@ -1,4 +1,4 @@
-"""Reads settings of Kafka's clients out of a file, as each client does. Pure.
+"""Parses Kafka client properties files exactly as Java and librdkafka clients do. Pure.
 
 Runs on applications' machines too, see `roles.common.programs`: Python's standard library only.
 """
@@ -8,7 +8,7 @@ from __future__ import annotations
 import re
 from collections.abc import Mapping
 
-# Names of librdkafka's, by others that it takes too, and by Java's.
+# librdkafka's aliases with their canonical names, and librdkafka's names with Java's equivalents.
 _SAME = {"metadata.broker.list": "bootstrap.servers", "sasl.mechanisms": "sasl.mechanism"}
 _OF_JAVA = {
     "ssl.ca.location": "ssl.truststore.location",
@@ -26,13 +26,13 @@ _ONLY_JAVA = r"(?:ssl\.truststore|ssl\.keystore\.(?:type|key|certificate)|sasl\.
 _SPRING = "spring.kafka.properties."
 _MARK = "\xef\xbb\xbf"  # UTF-8's byte-order mark in Latin-1
 _BLANKS = r"[ \t\f]*"
-# A comment, or a line that goes on in the next one after a '\' at its end.
+# A line continuation: a '\' at the end of a line. `_LINE` matches a comment or one logical line.
 _ON = rf"\\\n{_BLANKS}"
 _LINE = re.compile(rf"{_BLANKS}(?:{_ON})*(?:[#!].*|((?:{_ON}|\\.|[^\\\n])*)\\?)(?:\n|\Z)")
 _PAIR = re.compile(rf"((?:\\.|[^\\=: \t\f])*){_BLANKS}[=:]?{_BLANKS}(.*)")
 _ESCAPE = re.compile(r"\\(?:u([0-9A-Fa-f]{4})|(.))")
 _WHITE = {"t": "\t", "n": "\n", "r": "\r", "f": "\f"}
-# Blanks and comments, a word between quotes or without, a number, or a sign.
+# A JAAS token: whitespace or a comment, a quoted or bare word, a number, or punctuation.
 _TOKEN = re.compile(
     r"""[\0-\x20]+ | /\*.*?(?:\*/|\Z) | /.?[^\r\n]*
     | (?P<quote>["'])(?P<quoted>(?:\\.|(?!(?P=quote))[^\\\r\n])*)(?P=quote)?
@@ -47,9 +47,10 @@ _FLAGS = {"required", "requisite", "sufficient", "optional"}
 
 
 def settings_in(data: bytes) -> dict[str, str]:
-    """What a file has, by librdkafka's names, whichever client it is for.
+    """Parse a Java, Spring Boot or librdkafka properties file; return the settings by librdkafka's
+    names.
 
-    :raises ValueError: when that client cannot read it.
+    :raises ValueError: if the client that the file is for could not read it.
     """
     if b"\0" in data:
         raise ValueError("is UTF-16: save it again as UTF-8")
@@ -67,29 +68,34 @@ def for_java(settings: Mapping[str, str]) -> bool:
 
 
 def _by_librdkafka(java: Mapping[str, str]) -> dict[str, str]:
+    """Return a Java or Spring client's properties, with librdkafka's names and the JAAS options
+    added.
+    """
     if any(name.startswith(_SPRING) for name in java):
         servers = java.get("spring.kafka.bootstrap-servers", "")
         java = {name.replace(_SPRING, ""): it.replace("${:$}", "$") for name, it in java.items()}
         java.setdefault("bootstrap.servers", servers)
-    # Kafka does not mind blanks and control characters around a value.
-    found = {name: value.strip("".join(map(chr, range(33)))) for name, value in java.items()}
-    for name in found:
+    # Kafka trims spaces and control characters around a value.
+    settings = {name: value.strip("".join(map(chr, range(33)))) for name, value in java.items()}
+    for name in settings:
         if re.match(f"{_MARK}(?:bootstrap|s[as]sl|security)", name):
             raise ValueError(
                 f"begins with a byte-order mark, which Java takes for a part of the name "
                 f"{name[len(_MARK) :]}: save it again without one"
             )
-    login = of_jaas(found["sasl.jaas.config"]) if found.get("sasl.jaas.config") else {}
-    found.update({f"sasl.{name}": value for name, value in login.items()})
-    found.update({name: found[other] for name, other in _OF_JAVA.items() if found.get(other)})
-    return found
+    login = of_jaas(settings["sasl.jaas.config"]) if settings.get("sasl.jaas.config") else {}
+    settings.update({f"sasl.{name}": value for name, value in login.items()})
+    settings.update(
+        {name: settings[other] for name, other in _OF_JAVA.items() if settings.get(other)}
+    )
+    return settings
 
 
 def of_java(text: str) -> dict[str, str]:
-    """What `java.util.Properties` loads.
+    """Parse a properties file as `java.util.Properties` does.
 
     :param text: decoded as Latin-1.
-    :raises ValueError: when it refuses all of it.
+    :raises ValueError: if Java would reject the whole file.
     """
     lines = _LINE.findall(re.sub(r"\r\n?", "\n", text))
     pairs = (_PAIR.fullmatch(re.sub(_ON, "", line)) for line in lines if line)
@@ -102,38 +108,41 @@ def _unescaped(text: str) -> str:
             raise ValueError(r"has '\u' without four digits after it: write '/' in paths")
         return chr(int(at[1], 16)) if at[1] else _WHITE.get(at[2], at[2])
 
-    # Java writes a character beyond 0xffff as two.
+    # Java escapes a character beyond 0xffff as a surrogate pair.
     units = _ESCAPE.sub(character, text).encode("utf-16", "surrogatepass")
     return units.decode("utf-16", "replace")
 
 
 def of_jaas(text: str) -> dict[str, str]:
-    """The options of the one login module in `sasl.jaas.config`.
+    """Return the options of the one login module in `sasl.jaas.config`.
 
-    :raises ValueError: when Kafka cannot read it.
+    :raises ValueError: if Kafka could not parse the text.
     """
-    words = words_of_jaas(text)
-    shape = "".join(kind for kind, _ in words)
-    if not _ENTRY.fullmatch(shape) or words[1][1].lower() not in _FLAGS:
+    tokens = words_of_jaas(text)
+    shape = "".join(kind for kind, _ in tokens)
+    if not _ENTRY.fullmatch(shape) or tokens[1][1].lower() not in _FLAGS:
         raise ValueError(
             "has a sasl.jaas.config that Kafka cannot read: write MODULE required "
             """username="…" password="…"; with a '\\' at the end of each line but the last"""
         )
-    return {words[at][1]: words[at + 2][1] for at in range(2, len(words) - 1, 3)}
+    return {tokens[at][1]: tokens[at + 2][1] for at in range(2, len(tokens) - 1, 3)}
 
 
 def words_of_jaas(text: str) -> list[tuple[str, str]]:
-    """With `w` before each word, `n` before a number, and signs, as `java.io.StreamTokenizer`."""
-    found = []
+    """Split a JAAS configuration into (kind, text) pairs, as `java.io.StreamTokenizer` does.
+
+    The kind is ``w`` for a word, ``n`` for a number, or the punctuation character itself.
+    """
+    tokens = []
     for token in _TOKEN.finditer(text):
         kind = token.lastgroup
         if kind == "quoted":
-            found.append(("w", _QUOTED.sub(_quoted, token["quoted"])))
+            tokens.append(("w", _QUOTED.sub(_quoted, token["quoted"])))
         elif kind == "sign":
-            found.append((token[0], ""))
+            tokens.append((token[0], ""))
         elif kind:
-            found.append((kind[0], token[0]))
-    return found
+            tokens.append((kind[0], token[0]))
+    return tokens
 
 
 def _quoted(at: re.Match[str]) -> str:
@@ -141,8 +150,11 @@ def _quoted(at: re.Match[str]) -> str:
 
 
 def of_librdkafka(text: str) -> dict[str, str]:
-    """:raises ValueError: for a line that is no setting."""
-    found = {}
+    """Parse ``name=value`` lines, skipping comments.
+
+    :raises ValueError: for a line without ``=``.
+    """
+    settings = {}
     for number, line in enumerate(map(str.strip, text.split("\n")), 1):
         if line and not line.startswith("#"):
             name, equals, value = line.partition("=")
@@ -150,5 +162,5 @@ def of_librdkafka(text: str) -> dict[str, str]:
                 raise ValueError(
                     f"has no '=' in line {number}: write name=value, or begin a comment with '#'"
                 )
-            found[name.strip()] = value.strip()
-    return found
+            settings[name.strip()] = value.strip()
+    return settings

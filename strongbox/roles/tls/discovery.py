@@ -21,12 +21,12 @@ def discover(issuer: str, tokens: str, ca_file: str) -> dict[str, Any]:
     The issuer of access tokens does not always lead to it: AD FS's is a name that is not served,
     and that of Entra's v1 tokens leads to the v1 endpoints, which ignore scopes.
     """
-    places = [issuer] if issuer.startswith("https://") else []
+    base_urls = [issuer] if issuer.startswith("https://") else []
     if _MICROSOFT.search(tokens):
-        places.append(_MICROSOFT.sub(lambda found: found[1] or "", tokens))
+        base_urls.append(_MICROSOFT.sub(lambda found: found[1] or "", tokens))
     documents, problems = [], []
-    for place in places:
-        url = f"{place.rstrip('/')}/.well-known/openid-configuration"
+    for base_url in base_urls:
+        url = f"{base_url.rstrip('/')}/.well-known/openid-configuration"
         try:
             document = ask_provider(url, ca_file)
         except Problem as problem:
@@ -61,17 +61,19 @@ def required(answer: Mapping[str, Any], name: str, what: str) -> str:
 def login_request(
     document: Mapping[str, Any], issuer: str, audience: str, scope: str
 ) -> dict[str, str]:
-    """Return the parameters that ask for a token for the brokers, and for a refresh token."""
+    """Return the OAuth parameters that request an access token for the brokers, and a refresh
+    token.
+    """
     endpoint = _MICROSOFT.search(str(document.get("token_endpoint")))
     scopes = ["openid", *scope.split()]
     # Elsewhere this scope may be refused, or outlive the user's session, so it must be declared.
     if endpoint and endpoint[1]:
         scopes.append("offline_access")
-    found = {"scope": " ".join(dict.fromkeys(scopes))}
+    parameters = {"scope": " ".join(dict.fromkeys(scopes))}
     # Entra's v1 endpoints and AD FS select the audience by `resource`. Cognito has the same path.
     is_microsoft = re.search(r"^https://sts\.windows\.net/|/adfs(/|$)", issuer) or (
         {"tenant_region_scope", "access_token_issuer"} & document.keys()
     )
     if endpoint and not endpoint[1] and is_microsoft and audience != NO_AUDIENCE:
-        found["resource"] = audience
-    return found
+        parameters["resource"] = audience
+    return parameters

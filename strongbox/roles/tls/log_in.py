@@ -40,13 +40,13 @@ from strongbox.roles.tls.discovery import discover, login_request, required
 from strongbox.roles.tls.token_claims import check_rules, judged
 from strongbox.roles.tls.tokens import Problem, Refused, ask_provider, claims_of, wanted_in
 
-_AGAIN_S = 5  # between questions whether a code was used, when the provider says nothing else
+_AGAIN_S = 5  # the polling interval of the device flow, unless the provider sets one
 
 
 class Login:
-    """A person's, with the tokens that come of it.
+    """One user's OIDC login, with its access and refresh tokens.
 
-    :ivar came: what the browser brought back.
+    :ivar came: the query parameters of the browser's redirect.
     """
 
     def __init__(self, bundle: Path) -> None:
@@ -61,9 +61,9 @@ class Login:
         self.text, self.wanted = text, wanted
         self.issuer, audience, self.claim, _ = wanted
         self.client = self.settings["sasl.oauthbearer.client.id"]
-        place = self.settings.get("https.ca.location", "probe")
-        self.authorities = "" if place == "probe" else str(bundle / Path(place).name)
-        # Whoever steals a code has no use for it (RFC 7636).
+        ca_location = self.settings.get("https.ca.location", "probe")
+        self.authorities = "" if ca_location == "probe" else str(bundle / Path(ca_location).name)
+        # PKCE (RFC 7636) makes a stolen authorization code useless.
         self.verifier = secrets.token_urlsafe(48)
         digest = hashlib.sha256(self.verifier.encode()).digest()
         self.challenge = {
@@ -75,8 +75,8 @@ class Login:
         self.tokens: dict[str, Any] = {}
         self.ends = self.due = 0.0
         self.lock = threading.Lock()
-        tokens = self.settings["sasl.oauthbearer.token.endpoint.url"]
-        self.provider = discover(self.issuer, tokens, self.authorities)
+        token_endpoint = self.settings["sasl.oauthbearer.token.endpoint.url"]
+        self.provider = discover(self.issuer, token_endpoint, self.authorities)
         scope = self.settings.get("sasl.oauthbearer.scope", "")
         self.request = login_request(self.provider, self.issuer, audience, scope)
 
@@ -84,24 +84,27 @@ class Login:
         return required(self.provider, f"{name}_endpoint", "discovery document")
 
     def ask(self, **form: str) -> None:
+        """Send a grant to the token endpoint, and store the tokens and their expiry."""
         form["client_id"] = self.client
         if "resource" in self.request:
             form["resource"] = self.request["resource"]
-        answer = ask_provider(self.endpoint("token"), self.authorities, form)
-        required(answer, "access_token", "token response")
-        self.tokens = {**self.tokens, **answer}
-        life = float(self.tokens.get("expires_in", 300))
-        self.ends, self.due = time.time() + life, time.time() + life / 2
+        response = ask_provider(self.endpoint("token"), self.authorities, form)
+        required(response, "access_token", "token response")
+        self.tokens = {**self.tokens, **response}
+        lifetime_s = float(self.tokens.get("expires_in", 300))
+        self.ends, self.due = time.time() + lifetime_s, time.time() + lifetime_s / 2
 
     def by_browser(self, port: int) -> None:
-        """The authorization code flow."""
-        state, here = secrets.token_urlsafe(24), f"http://localhost:{port}"
-        question = urlencode({
-            "response_type": "code", "client_id": self.client, "redirect_uri": here,
+        """Log in with the authorization code flow; the browser is redirected to the local
+        *port*.
+        """
+        state, redirect_uri = secrets.token_urlsafe(24), f"http://localhost:{port}"
+        query = urlencode({
+            "response_type": "code", "client_id": self.client, "redirect_uri": redirect_uri,
             "state": state, **self.request, **self.challenge,
         })  # fmt: skip
         page = self.endpoint("authorization")
-        url = f"{page}{'&' if '?' in page else '?'}{question}"
+        url = f"{page}{'&' if '?' in page else '?'}{query}"
         print(f"Log in with your browser. If it does not open, go to {url}", file=sys.stderr)
         webbrowser.open(url)
         while not hmac.compare_digest(self.came.get("state", "").encode(), state.encode()):
@@ -115,29 +118,29 @@ class Login:
                 f"OIDC client {self.client}",
             )
         self.ask(
-            grant_type="authorization_code", code=self.came["code"], redirect_uri=here,
+            grant_type="authorization_code", code=self.came["code"], redirect_uri=redirect_uri,
             code_verifier=self.verifier,
         )  # fmt: skip
 
     def by_code(self) -> None:
-        """The device flow (RFC 8628), for a machine without a browser."""
+        """Log in with the device flow (RFC 8628), for a machine without a browser."""
         if "device_authorization_endpoint" not in self.provider:
             raise Problem("the provider does not support device codes", "leave --code out")
         form = {"client_id": self.client, **self.request, **self.challenge}
-        told = ask_provider(self.endpoint("device_authorization"), self.authorities, form)
+        response = ask_provider(self.endpoint("device_authorization"), self.authorities, form)
         # Entra's v1 endpoints follow a draft of the RFC, which has other names.
-        is_draft = "verification_uri" not in told and "verification_url" in told
+        is_draft = "verification_uri" not in response and "verification_url" in response
         page, user_code, device_code = (
-            required(told, name, "device authorization response")
+            required(response, name, "device authorization response")
             for name in (f"verification_ur{'l' if is_draft else 'i'}", "user_code", "device_code")
         )
         codes = dict.fromkeys(
             ("device_code", "code") if is_draft else ("device_code",), device_code
         )
         print(f"Go to {page} and enter {user_code}", file=sys.stderr)
-        every = float(told.get("interval", _AGAIN_S))
+        interval_s = float(response.get("interval", _AGAIN_S))
         while True:
-            time.sleep(every)
+            time.sleep(interval_s)
             try:
                 self.ask(
                     grant_type="urn:ietf:params:oauth:grant-type:device_code",
@@ -146,12 +149,14 @@ class Login:
                 return
             except Refused as refused:
                 if refused.code == "slow_down":
-                    every += _AGAIN_S
+                    interval_s += _AGAIN_S
                 elif refused.code != "authorization_pending":
                     raise
 
     def warnings(self) -> list[str]:
-        """Return what the user should know about the tokens that the login has brought."""
+        """Return warnings if brokers may reject the access token, or if there is no
+        refresh token.
+        """
         found = []
         claims = claims_of(self.tokens["access_token"])
         try:
@@ -168,24 +173,28 @@ class Login:
         return found
 
     def token(self) -> dict[str, Any]:
-        """One for a client, a new one when half of its life is over."""
+        """Return a token response for a Kafka client. Refreshes the token after half of its
+        lifetime.
+        """
         with self.lock:
             if time.time() > self.due and "refresh_token" in self.tokens:
                 try:
                     self.ask(grant_type="refresh_token", refresh_token=self.tokens["refresh_token"])
                 except Problem as problem:
                     print(f"login.py: no new token: {problem.args[0]}", file=sys.stderr)
-            left = int(self.ends - time.time())
-            if left <= 0:
+            remaining_s = int(self.ends - time.time())
+            if remaining_s <= 0:
                 raise Problem("your login has expired", "run login.py again")
             return {
                 "access_token": self.tokens["access_token"], "token_type": "Bearer",
-                "expires_in": left,
+                "expires_in": remaining_s,
             }  # fmt: skip
 
 
 def server(login: Login, port: int, password: str) -> ThreadingHTTPServer:
-    """Where the browser comes back to, and clients get their tokens."""
+    """Start the loopback HTTP server that receives the browser's redirect and serves tokens to
+    clients.
+    """
 
     class Handler(BaseHTTPRequestHandler):
         def do_GET(self) -> None:
@@ -216,7 +225,7 @@ def server(login: Login, port: int, password: str) -> ThreadingHTTPServer:
             self.wfile.write(body)
 
         def log_message(self, *_: object) -> None:
-            pass  # a code stands in the browser's question
+            pass  # the redirect's URL contains the authorization code
 
     try:
         made = ThreadingHTTPServer(("127.0.0.1", port), Handler)
@@ -228,7 +237,7 @@ def server(login: Login, port: int, password: str) -> ThreadingHTTPServer:
 
 
 def for_clients(bundle: Path, folder: Path, login: Login, url: str, password: str) -> None:
-    """The bundle's properties, with this process in place of the provider."""
+    """Copy the bundle's properties into *folder*, with this process as the token endpoint."""
     for file in bundle.glob("*.properties"):
         text = file.read_text().replace(login.settings["sasl.oauthbearer.token.endpoint.url"], url)
         text = re.sub(r"\bYOUR-SECRET\b", password, text)
@@ -237,31 +246,36 @@ def for_clients(bundle: Path, folder: Path, login: Login, url: str, password: st
 
 
 def run(login: Login, bundle: Path, given: argparse.Namespace) -> int:
+    """Log the user in, run the command or a shell with Kafka clients configured, and return its
+    exit code.
+    """
     password = secrets.token_hex(24)
-    with server(login, given.port, password) as here:
+    with server(login, given.port, password) as local_server:
         if given.code:
             login.by_code()
         else:
-            login.by_browser(here.server_port)
+            login.by_browser(local_server.server_port)
         claims = claims_of(login.tokens["access_token"])
         print(f"You are {claims.get(login.claim, 'nobody')}.", file=sys.stderr)
         for warning in login.warnings():
             print(f"login.py: {warning}", file=sys.stderr)
-        url = f"http://127.0.0.1:{here.server_port}/"
-        # In memory where the system has such a place; it is the user's alone.
+        url = f"http://127.0.0.1:{local_server.server_port}/"
+        # XDG_RUNTIME_DIR, if it is set, is in memory and private to the user.
         with tempfile.TemporaryDirectory(dir=os.environ.get("XDG_RUNTIME_DIR")) as folder:
             for_clients(bundle, Path(folder), login, url, password)
             options = f"-Dorg.apache.kafka.sasl.oauthbearer.allowed.urls={url}"
-            own = {
+            environment = {
                 "KAFKA_LOGIN": folder,
                 "KCAT_CONFIG": f"{folder}/librdkafka.properties",
                 "KAFKA_OPTS": f"{os.environ.get('KAFKA_OPTS', '')} {options}".strip(),
                 "no_proxy": f"{os.environ.get('no_proxy', '')},127.0.0.1".strip(","),
             }
             command = given.command or [os.environ.get("SHELL", "/bin/sh")]
-            signal.signal(signal.SIGINT, lambda *_: None)  # it is for the command alone
+            signal.signal(signal.SIGINT, lambda *_: None)  # Ctrl-C is meant for the command
             try:
-                return subprocess.run(command, env={**os.environ, **own}, check=False).returncode
+                return subprocess.run(
+                    command, env={**os.environ, **environment}, check=False
+                ).returncode
             except OSError as error:
                 what = f"{command[0]} cannot be run: {error.strerror}"
                 raise Problem(what, "give the full path of an executable file") from None
@@ -278,10 +292,10 @@ def main() -> int:
         "--port", type=int, default=0, help="local port of the redirect URI (default: any)"
     )
     parser.add_argument("command", nargs=argparse.REMAINDER)
-    given = parser.parse_args()
+    args = parser.parse_args()
     bundle = Path(__file__).parent
     try:
-        return run(Login(bundle), bundle, given)
+        return run(Login(bundle), bundle, args)
     except Problem as problem:
         print(f"{problem.args[0]}\n{problem.args[1]}", file=sys.stderr)
     except KeyboardInterrupt:

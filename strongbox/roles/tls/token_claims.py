@@ -26,9 +26,9 @@ def today() -> str:
 
 
 def check_for_client(claims: Mapping[str, Any], settings: Mapping[str, str], claim: str) -> None:
-    """Raise Problem if Java or librdkafka would refuse the token before they connect.
+    """Raise Problem if a Java or librdkafka client would reject the token before it connects.
 
-    :param claim: the one that identifies the client to brokers.
+    :param claim: the claim that identifies the client to brokers.
     """
     subject = settings.get(SUBJECT_CLAIM) or "sub"
     if not (isinstance(claims.get(subject), str) and claims[subject].strip()):
@@ -50,11 +50,12 @@ def _seconds(claims: Mapping[str, Any], name: str) -> float:
 def judged(
     claims: Mapping[str, Any], issuer: str, audience: str, claim: str, values: list[str]
 ) -> str:
-    """Say whose token it is, or raise Problem if brokers would refuse it.
+    """Raise Problem if brokers would reject a token's claims; otherwise return a line saying whose
+    it is.
 
     The arguments after *claims* are those that `tokens.wanted_in` returns.
     """
-    said = claims.get(claim)
+    subject = claims.get(claim)
     if claims.get("iss") != issuer:
         what = f"its tokens have the issuer {claims.get('iss')}, but brokers expect {issuer}"
         raise Problem(what, f"{_ASK_OPERATOR} to check `issuer` of the listener's provider")
@@ -63,10 +64,10 @@ def judged(
     if isinstance(scope := claims.get("scope"), str) and not scope.strip():
         what = "its tokens have an empty scope claim, which Kafka rejects"
         raise Problem(what, f"{_ASK_ADMINISTRATOR} to grant the client any scope")
-    if not any(_is_listed(said, value) for value in values):
-        what = f"its tokens have {claim} = {said}, but brokers expect {' or '.join(values)}"
+    if not any(_is_listed(subject, value) for value in values):
+        what = f"its tokens have {claim} = {subject}, but brokers expect {' or '.join(values)}"
         raise Problem(what, f"{_ASK_OPERATOR} to check `applications` and `people` of the listener")
-    return f"a token of {said}"
+    return f"a token of {subject}"
 
 
 def _check_audience(found: object, audience: str) -> None:
@@ -93,7 +94,9 @@ def _check_times(claims: Mapping[str, Any]) -> None:
 
 
 def _is_listed(said: object, value: str) -> bool:
-    """:param value: an application's, or a domain after an ``@``."""
+    """Return whether a claim equals *value*, or is an e-mail address in it if *value* is an
+    ``@domain``.
+    """
     if said == value:
         return True
     address = rf"[a-z0-9][a-z0-9._+'-]{{0,63}}{re.escape(value)}"
@@ -118,15 +121,17 @@ def check_rules(claims: Mapping[str, Any], properties: str) -> None:
 
 
 def user_claims(claims: Mapping[str, Any], properties: str) -> list[str]:
-    """Return the claims for which brokers take the token for a user's (see TokenNames.java)."""
+    """Return the names of the claims that make brokers treat the token as a user's (see
+    TokenNames.java).
+    """
     proof = _proof_in(properties)
     keycloak = f"service-account-{claims.get('azp')}"
     is_service = claims.get("preferred_username") in (keycloak, keycloak.lower())
     if is_service or any(proof.values()):
         return []
-    found = [name for name in ("sid", "amr", "uid", "upn") if name in claims]
-    found += ["scp"] if not proof and isinstance(claims.get("scp"), str) else []
-    return found + (["email", "auth_time"] if {"email", "auth_time"} <= claims.keys() else [])
+    names = [name for name in ("sid", "amr", "uid", "upn") if name in claims]
+    names += ["scp"] if not proof and isinstance(claims.get("scp"), str) else []
+    return names + (["email", "auth_time"] if {"email", "auth_time"} <= claims.keys() else [])
 
 
 def _proof_in(properties: str) -> dict[str, str | None]:
@@ -134,5 +139,8 @@ def _proof_in(properties: str) -> dict[str, str | None]:
 
 
 def _noted(properties: str, note: str) -> str:
+    """Return the text after the comment prefix *note* in a bundle's properties; "" if there is
+    none.
+    """
     found = re.search(f"(?m)^{re.escape(note)}(.*)", properties)
     return found[1].strip() if found else ""

@@ -1,4 +1,5 @@
-"""Tokens of a company's provider, as whoever comes in with one gets and shows them.
+"""An OAuth client: fetches tokens from an OIDC provider, decodes them and presents them to a
+broker.
 
 Runs on applications' machines too, see `roles.common.programs`: Python's standard library only.
 """
@@ -25,17 +26,17 @@ _PROVIDER_S = 20
 # OpenSSL's verification errors.
 _WRONG_TIME, _WRONG_NAME, _UNKNOWN_CA = (9, 10), (62, 64), (2, 7, 18, 19, 20, 21)
 NO_AUDIENCE = "(none)"
-# What the files of a bundle say of them.
+# The comment in a bundle's properties that says which tokens brokers accept.
 TOLD = "# Tokens: of {issuer}, for {audience}, with {claim} = {values}"
 _TOLD = re.compile(r"^# Tokens: of (\S+), for (\S+), with (\S+) = (.+?)\r?$", re.MULTILINE)
 
 
 class Problem(Exception):
-    """What is wrong, and what to do."""
+    """A problem with a client's setup or login. Its two arguments are the cause and the remedy."""
 
 
 class Refused(Problem):
-    """The provider said no; ``code`` is its word for why."""
+    """An error response from the identity provider. ``code`` is the OAuth error code."""
 
     def __init__(self, code: str, what: str) -> None:
         super().__init__(what, "ask the identity provider's administrator")
@@ -43,8 +44,9 @@ class Refused(Problem):
 
 
 def log_in_with(ask: Ask, token: str) -> None:
-    """
-    :raises OSError, FrameError: when the broker does not take the token (RFC 7628).
+    """Authenticate to a broker with SASL/OAUTHBEARER (RFC 7628).
+
+    :raises OSError, FrameError: if the broker rejects the token.
     """
     log_in_by(ask, MECHANISM)
     if why := AUTHENTICATE(ask, f"n,,\1auth=Bearer {token}\1\1")["login"]:
@@ -54,33 +56,34 @@ def log_in_with(ask: Ask, token: str) -> None:
 def ask_provider(
     url: str, authorities: str, form: Mapping[str, str] | None = None, login: str = ""
 ) -> dict[str, Any]:
-    """
-    :param authorities: file with those that sign for its TLS, if not this machine's.
-    :param form: what it is sent, if there is anything.
-    :param login: a client's id and secret, with a colon between them.
+    """Send a request to the identity provider and return its JSON response, or raise Problem.
+
+    :param authorities: a file with the CAs that verify the provider; empty for the system's.
+    :param form: the fields to POST; without any, the request is a GET.
+    :param login: ``CLIENT_ID:SECRET``, for HTTP Basic authentication.
     """
     request = Request(url, urlencode(form).encode() if form else None)
     request.add_header("Accept", "application/json")
     if login:
         encoded = base64.b64encode(login.encode()).decode()
-        # For whoever is asked, and nobody whom that names in its place.
+        # The credentials must not follow a redirect.
         request.add_unredirected_header("Authorization", f"Basic {encoded}")
     try:
         with urlopen(request, timeout=_PROVIDER_S, context=_provider_tls(authorities)) as answer:
             return _json_object(answer.read())
     except HTTPError as error:
         try:
-            said = json.load(error)
-            code, text = str(said["error"]), str(said.get("error_description") or said["error"])
+            body = json.load(error)
+            code, text = str(body["error"]), str(body.get("error_description") or body["error"])
         except (ValueError, KeyError, TypeError):
             code, text = "", f"it answers {error.code} {error.reason}"
         raise Refused(code, text.splitlines()[0][:200]) from None
     except OSError as error:
-        why = error.reason if isinstance(error, URLError) else error
-        if isinstance(why, ssl.SSLCertVerificationError):
-            raise _untrusted(why, authorities) from None
+        cause = error.reason if isinstance(error, URLError) else error
+        if isinstance(cause, ssl.SSLCertVerificationError):
+            raise _untrusted(cause, authorities) from None
         raise Problem(
-            f"the identity provider cannot be reached: {getattr(why, 'strerror', None) or why}",
+            f"the identity provider cannot be reached: {getattr(cause, 'strerror', None) or cause}",
             f"check that {urlsplit(url).netloc} is up, and that DNS and the firewalls let this "
             "machine reach it",
         ) from None
@@ -99,15 +102,17 @@ def _json_object(data: str | bytes) -> dict[str, Any]:
 
 
 def _provider_tls(ca_file: str) -> ssl.SSLContext:
-    """Verify the provider as Java does, on every Python. By default 3.13 refuses a CA without
-    keyUsage, and older ones a trusted CA that is not a root."""
+    """Return a TLS context that verifies the provider as Java does, on every Python version.
+
+    By default 3.13 refuses a CA without keyUsage, and older ones a trusted CA that is not a root.
+    """
     try:
-        made = ssl.create_default_context(cafile=ca_file or None)
+        context = ssl.create_default_context(cafile=ca_file or None)
     except OSError:
         what = f"{ca_file} is missing or has no PEM certificate"
         raise Problem(what, "ask for a new bundle (`strongbox client --renew`)") from None
-    made.verify_flags = (made.verify_flags | PARTIAL_CHAIN) & ~ssl.VERIFY_X509_STRICT
-    return made
+    context.verify_flags = (context.verify_flags | PARTIAL_CHAIN) & ~ssl.VERIFY_X509_STRICT
+    return context
 
 
 def _untrusted(error: ssl.SSLCertVerificationError, ca_file: str) -> Problem:
@@ -124,7 +129,7 @@ def _untrusted(error: ssl.SSLCertVerificationError, ca_file: str) -> Problem:
 
 
 def claims_of(token: str) -> dict[str, Any]:
-    """What a token says."""
+    """Return the claims of a JWT, without verifying its signature."""
     try:
         body = token.split(".")[1]
         return _json_object(base64.urlsafe_b64decode(body + "=="))
@@ -136,7 +141,11 @@ def claims_of(token: str) -> dict[str, Any]:
 
 
 def wanted_in(text: str) -> tuple[str, str, str, list[str]] | None:
-    """What a bundle's file says of tokens: issuer, audience, claim, and values of that; one that
-    begins with an ``@`` is a domain."""
+    """Return the issuer, audience, claim and claim values that a bundle's comment says brokers
+    expect.
+
+    A value that begins with an ``@`` is an e-mail domain. Returns None if *text* has no such
+    comment.
+    """
     found = _TOLD.search(text)
     return (found[1], found[2], found[3], found[4].split(" or ")) if found else None

@@ -1,0 +1,1 @@
+"""Code of the access role that runs on brokers and controllers."""

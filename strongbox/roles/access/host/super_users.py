@@ -21,7 +21,8 @@ _HASHED = re.compile(r"echo (unit [0-9a-f]{64}); sha256sum ([^;]+);")
 
 @dataclass(frozen=True)
 class SuperUsers:
-    """
+    """The super users that a broker or controller is configured with.
+
     :param principals: with ``User:``; empty if *outdated*.
     :param outdated: the process was started with other files than those on disk.
     """
@@ -40,7 +41,7 @@ def super_users(unit: str, unit_file: str, config_file: str) -> SuperUsers:
 
 
 def _is_current(unit: str, unit_file: str) -> bool:
-    """Whether the unit would record the same digest if it started now."""
+    """Return whether the unit was started with the configuration files that are now on disk."""
     found = _HASHED.search(Path(unit_file).read_text())
     if not found:
         return False

@@ -1,0 +1,1 @@
+"""Audit code that runs on hosts: the forwarder, the retention job and the probes."""

@@ -1,4 +1,6 @@
-"""Probes for the checks: whether a host's audit logs are written, intact, delivered and kept."""
+"""Probes for the checks: whether a host's audit logs are written, intact, delivered and
+retained.
+"""
 
 from __future__ import annotations
 
@@ -34,7 +36,8 @@ _DAY_MS = 86_400_000
 
 @dataclass(frozen=True)
 class Trail:
-    """
+    """The state of a host's audit logs, as the checks need it.
+
     :param silent: the service runs, and has logged nothing since it started or for two periods.
     :param waits_s: the age of the oldest event that has not been delivered.
     :param reason: why delivery fails, according to the forwarder.
@@ -57,35 +60,35 @@ class Trail:
 
 
 def trail(config_file: str, checkpoints: Checkpoints, checked_ms: int) -> Trail:
-    """Inspect the logs, after writing a test line to the journal.
+    """Write a test line to the journal, then report the state of the host's audit logs.
 
     :param checked_ms: the time of the oldest checkpoint; 0 if there is none.
     """
     config = json.loads(Path(config_file).read_bytes())
     folders = config["folders"]
     is_logged = _log_line(folders["host"], new_mark(), _LOGS_S)
-    places, now = read_places(Path(config["places"])), time.time()
-    waits, kept = [0.0], []
+    offsets, now = read_places(Path(config["places"])), time.time()
+    waits, retained_s = [0.0], []
     for folder in folders.values():
         if config["receiver"]:
-            waits += [now - written(line) for _, line in unsent(folder, places.get(folder), 1)]
+            waits += [now - written(line) for _, line in unsent(folder, offsets.get(folder), 1)]
         oldest = first_event(files(folder))
         if oldest and oldest.fields["metadata"]["sequence"] > 1:
-            kept.append(now - oldest.fields["time"] / 1000)
+            retained_s.append(now - oldest.fields["time"] / 1000)
 
     def since(days: int) -> int:
         start = int(now * 1000) - days * _DAY_MS
         return min(start, checked_ms - _SLACK_S * 1000) if checked_ms else start
 
-    own = folders.get(config["unit"])
-    uptime_s = _uptime_s(config["unit"]) if own else None
+    service_folder = folders.get(config["unit"])
+    uptime_s = _uptime_s(config["unit"]) if service_folder else None
     losses = search([*folders.values()], vars(Wanted(since=since(LOSS_DAYS))), 0).losses
     return Trail(
-        silent=uptime_s is not None and _is_silent(own, uptime_s, config["period_s"]),
+        silent=uptime_s is not None and _is_silent(service_folder, uptime_s, config["period_s"]),
         waits_s=max(waits),
         reason=reason(config["places"]),
-        kept_s=min(kept, default=None),
-        is_stopped=bool(own) and uptime_s is None,
+        kept_s=min(retained_s, default=None),
+        is_stopped=bool(service_folder) and uptime_s is None,
         unlogged="" if is_logged else _NOT_LOGGED,
         losses=[loss for loss in losses if loss.is_gap],
         chains={
@@ -97,25 +100,28 @@ def trail(config_file: str, checkpoints: Checkpoints, checked_ms: int) -> Trail:
 
 
 def new_mark() -> str:
-    """Return the text of a test line: no digits, which redaction could take for a card number."""
+    """Return a random text for a test line. It has no digits, which redaction could take for a card
+    number.
+    """
     return "verify-" + "".join(secrets.choice(string.ascii_lowercase) for _ in range(16))
 
 
 def _uptime_s(unit: str) -> float | None:
     """Return for how long a unit has run; None if it is not running."""
-    # Not `unit_state`: its module and `search` each define `lines`, and a probe is one namespace.
+    # `unit_state` is not imported: a probe's modules share one namespace, in which names must not
+    # collide.
     command = ["systemctl", "show", "-p", "ActiveState,ActiveEnterTimestampMonotonic", unit]
-    said = subprocess.run(command, capture_output=True, text=True, check=True).stdout
-    shown = dict(line.partition("=")[::2] for line in said.splitlines())
-    if shown["ActiveState"] != "active":
+    output = subprocess.run(command, capture_output=True, text=True, check=True).stdout
+    state = dict(line.partition("=")[::2] for line in output.splitlines())
+    if state["ActiveState"] != "active":
         return None
-    return time.monotonic() - int(shown["ActiveEnterTimestampMonotonic"]) / 1e6
+    return time.monotonic() - int(state["ActiveEnterTimestampMonotonic"]) / 1e6
 
 
 def _is_silent(folder: str, uptime_s: float, period_s: int) -> bool:
-    """A service logs its start, and at least one event in each period."""
+    """Return whether a running service has missed its start event or two periods' heartbeats."""
     quiet_s = time.time() - written(last_line(folder))
-    # A start takes a while, and its event may be older than the end of it.
+    # Starting takes a while, so the start event may be older than the unit's active state.
     return quiet_s > uptime_s + _STARTS_S or min(quiet_s, uptime_s) > 2 * period_s + _SLACK_S
 
 
@@ -128,34 +134,38 @@ def reason(places: str) -> str:
 
 
 def _log_line(folder: str, mark: str, wait_s: float) -> Position | None:
-    """Write *mark* to the journal, and return the position behind its event once there is one."""
+    """Write *mark* to the journal and wait for its audit event. Return the offset after it, or None
+    on timeout.
+    """
     newest = (names(folder) or [""])[-1]
     after = (newest, Path(folder, newest).stat().st_size if newest else 0)
-    ends = time.monotonic() + wait_s
+    deadline = time.monotonic() + wait_s
     syslog.openlog("strongbox-verify", facility=syslog.LOG_AUTHPRIV)
     syslog.syslog(syslog.LOG_NOTICE, mark)
     while True:
-        for (_, name, at), line in (new := unsent(folder, after, _MOST)):
-            after = (name, at)
+        for (_, name, offset), line in (new := unsent(folder, after, _MOST)):
+            after = (name, offset)
             if mark.encode() in line:
                 return after
-        if time.monotonic() >= ends:
+        if time.monotonic() >= deadline:
             return None
         if not new:
             time.sleep(_LOOKS_S)
 
 
 def arrives(config_file: str, mark: str, wait_s: int) -> str:
-    """Log a line with *mark*, and wait until it is delivered. Return why it was not, or ""."""
+    """Log a test line with *mark* and wait for its delivery. Return why that failed, or "" on
+    success.
+    """
     config = json.loads(Path(config_file).read_bytes())
-    folder, places = config["folders"]["host"], Path(config["places"])
-    ends = time.monotonic() + wait_s
-    place = _log_line(folder, mark, wait_s)
-    if not place:
+    folder, offsets_file = config["folders"]["host"], Path(config["places"])
+    deadline = time.monotonic() + wait_s
+    offset = _log_line(folder, mark, wait_s)
+    if not offset:
         return _NOT_LOGGED
-    while read_places(places).get(folder, ("", 0)) < place:
-        if time.monotonic() >= ends:
-            why = reason(config["places"]) or "it is still queued"
-            return f"the test event was not delivered within {wait_s} s: {why}"
+    while read_places(offsets_file).get(folder, ("", 0)) < offset:
+        if time.monotonic() >= deadline:
+            cause = reason(config["places"]) or "it is still queued"
+            return f"the test event was not delivered within {wait_s} s: {cause}"
         time.sleep(_LOOKS_S)
     return ""

@@ -19,10 +19,11 @@ _MOST_LISTED = 100
 
 @dataclass
 class Server:
-    """The hash chain of one service or host. Events are listed by time and sequence number.
+    """The result of verifying one audit log's hash chain. Breaks are listed as (time, sequence
+    number).
 
     :param first: time of the oldest event, in milliseconds since 1970; ``last`` of the newest.
-    :param lost: how many events it reports as lost.
+    :param lost: how many events the log reports as lost.
     :param broken: events whose predecessor is missing or was changed.
     :param restarted: events that begin a second chain.
     :param forked: events that share their predecessor with another.
@@ -54,7 +55,8 @@ class Server:
 
 @dataclass
 class Checked:
-    """
+    """The results of verifying the hash chains of several audit logs.
+
     :param strange: how many lines are not events.
     :param empty: the folders of a host without any event.
     """
@@ -65,6 +67,8 @@ class Checked:
 
 
 class _Link(NamedTuple):
+    """An event's position in a hash chain: its own SHA-256 and that of its predecessor."""
+
     time: int
     sequence: int
     previous: str
@@ -72,35 +76,39 @@ class _Link(NamedTuple):
 
 
 def check_log(events: Iterable[Event | None], checkpoints: Checkpoints) -> Checked:
-    """Check one log in the order in which it was written, in constant memory."""
-    server, strange = Server(""), 0
+    """Verify the hash chain of one log, read in the order in which it was written, in constant
+    memory.
+    """
+    summary, invalid_lines = Server(""), 0
     last: _Link | None = None
     for event in events:
         if not event:
-            strange += 1
+            invalid_lines += 1
             continue
-        link = _count(server, event, checkpoints)
+        link = _count(summary, event, checkpoints)
         if last and link.previous and link.previous == last.previous:
-            _note(server.forked, link)
+            _note(summary.forked, link)
         elif last:
-            _check_link(server, link, last if link.previous == last.digest else None)
-        server.newest, last = (link.sequence, link.digest), link
-    return Checked([server] if last else [], strange)
+            _check_link(summary, link, last if link.previous == last.digest else None)
+        summary.newest, last = (link.sequence, link.digest), link
+    return Checked([summary] if last else [], invalid_lines)
 
 
 def check_export(events: Iterable[Event | None], checkpoints: Checkpoints) -> Checked:
-    """Check the events of any number of logs, in any order and with duplicates."""
+    """Verify the hash chains in a SIEM export: any number of logs, in any order and with
+    duplicates.
+    """
     logs: dict[str, tuple[Server, dict[str, _Link]]] = {}
-    strange = 0
+    invalid_lines = 0
     for event in events:
         if not event:
-            strange += 1
+            invalid_lines += 1
             continue
-        server, links = logs.setdefault(log_of(event.fields), (Server(""), {}))
+        summary, links = logs.setdefault(log_of(event.fields), (Server(""), {}))
         if hashlib.sha256(event.text).hexdigest() not in links:
-            link = _count(server, event, checkpoints)
+            link = _count(summary, event, checkpoints)
             links[link.digest] = link
-    for server, links in logs.values():
+    for summary, links in logs.values():
         # The oldest event of an export may follow anything.
         oldest = min(link for link in links.values() if link.previous not in links)
         followed = {oldest.previous}
@@ -108,14 +116,14 @@ def check_export(events: Iterable[Event | None], checkpoints: Checkpoints) -> Ch
             if link is oldest:
                 continue
             if link.previous and link.previous in followed:
-                _note(server.forked, link)
+                _note(summary.forked, link)
             else:
-                _check_link(server, link, links.get(link.previous))
+                _check_link(summary, link, links.get(link.previous))
             followed.add(link.previous)
-        ends = (link for link in links.values() if link.digest not in followed)
-        newest = max(ends)
-        server.newest = (newest.sequence, newest.digest)
-    return Checked([server for server, _ in logs.values()], strange)
+        tips = (link for link in links.values() if link.digest not in followed)
+        newest = max(tips)
+        summary.newest = (newest.sequence, newest.digest)
+    return Checked([summary for summary, _ in logs.values()], invalid_lines)
 
 
 def _count(server: Server, event: Event, checkpoints: Checkpoints) -> _Link:
@@ -140,6 +148,9 @@ def _count(server: Server, event: Event, checkpoints: Checkpoints) -> _Link:
 
 
 def _compare(so_far: str, link: _Link, sequence: int, expected: str) -> str:
+    """Return how a chain compares with its checkpoint, given the result *so_far* and one more
+    event.
+    """
     if so_far == MATCHES or expected in (link.digest, link.previous):
         return MATCHES
     if link.sequence in (sequence, sequence + 1):

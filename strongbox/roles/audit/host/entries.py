@@ -46,7 +46,9 @@ _LONGEST_FIELD = 8192
 
 
 def text(entry: Entry, name: str) -> str:
-    """Return a field. journalctl prints one that is not UTF-8 as a list of numbers."""
+    """Return a journal entry's field as text. journalctl prints one that is not UTF-8 as a list of
+    numbers.
+    """
     value = entry.get(name) or ""
     if isinstance(value, list):
         return bytes(value).decode(errors="replace") if isinstance(value[0], int) else str(value[0])
@@ -54,7 +56,9 @@ def text(entry: Entry, name: str) -> str:
 
 
 def shortened(entry: Entry) -> Entry:
-    """Return what events are made of: any user can write entries of many megabytes."""
+    """Drop a journal entry's unused fields and truncate the rest: any user can log many
+    megabytes.
+    """
     names = (name for name in entry if name.startswith("_") or name in _READ)
     return {name: text(entry, name)[:_LONGEST_FIELD] for name in names}
 
@@ -65,8 +69,10 @@ def number(entry: Entry, name: str, otherwise: int) -> int:
 
 
 def compiled(rule: str) -> re.Pattern[str]:
-    """Compile a redaction rule. Python before 3.11 has no possessive quantifiers; without them a
-    rule masks the same or more."""
+    """Compile a redaction rule, without its possessive quantifiers on Python before 3.11.
+
+    Without them a rule masks the same or more.
+    """
     try:
         return re.compile(rule, re.ASCII)
     except re.error:
@@ -74,7 +80,7 @@ def compiled(rule: str) -> re.Pattern[str]:
 
 
 def redacted(said: str, rules: Rules) -> str:
-    """Mask what each rule matches, except its first group."""
+    """Mask the text that each redaction rule matches, except the rule's first group."""
     for rule in rules:
         said = rule.sub(
             lambda found: (found[1] or "" if found.re.groups else "") + "********", said
@@ -83,7 +89,9 @@ def redacted(said: str, rules: Rules) -> str:
 
 
 def clean(said: str, most: int = LONGEST_NAME, rules: Rules = ()) -> str:
-    """Redact, escape what does not print, and only then cut to *most* bytes of JSON."""
+    """Redact a text, escape unprintable characters, and only then truncate it to *most* bytes of
+    JSON.
+    """
     said = redacted(said[: most + 1000], rules)
     said = "".join(it if it.isprintable() else it.encode("unicode_escape").decode() for it in said)
     cut = said[:most]
@@ -105,27 +113,31 @@ def account_name(uid: int) -> str:
 
 
 def program_of(entry: Entry) -> str:
-    """Return the sender's executable, or the name that it gave if it exited before journald
-    looked."""
+    """Return the name of the sender's executable.
+
+    If the process exited before journald inspected it, return the name that it gave itself.
+    """
     executable = text(entry, "_EXE").removesuffix(" (deleted)").rpartition("/")[2]
     return executable or text(entry, "_COMM") or text(entry, "SYSLOG_IDENTIFIER")
 
 
 def sender_of(entry: Entry) -> dict[str, Any]:
-    """Return what the kernel says about the sender, for ``unmapped``."""
-    found: dict[str, Any] = {"uid": uid_of(entry)}
+    """Return the sender's user ID, executable and login user, as the kernel reports them, for
+    ``unmapped``.
+    """
+    sender: dict[str, Any] = {"uid": uid_of(entry)}
     if executable := text(entry, "_EXE"):
-        found["exe"] = clean(executable)
+        sender["exe"] = clean(executable)
     login = number(entry, "_AUDIT_LOGINUID", _NO_LOGIN)
     if login != _NO_LOGIN:
-        found["login_uid"] = login
+        sender["login_uid"] = login
     if login not in (_NO_LOGIN, uid_of(entry)):
-        found["login_user"] = clean(account_name(login))
-    return found
+        sender["login_user"] = clean(account_name(login))
+    return sender
 
 
 def event(entry: Entry, kind: int, activity: int, status: int) -> dict[str, Any]:
-    """Return the attributes that every event has."""
+    """Return the OCSF attributes that every audit event has. *kind* is the ``class_uid``."""
     return {
         "time": number(entry, "__REALTIME_TIMESTAMP", 0) // 1000,
         "category_uid": kind // 1000,
@@ -139,6 +151,7 @@ def event(entry: Entry, kind: int, activity: int, status: int) -> dict[str, Any]
 
 
 def loss_event(entry: Entry, count: int, message: str) -> dict[str, Any]:
+    """Return an audit event that reports *count* lost events."""
     return {
         **event(entry, 6002, 99, 2),
         "activity_name": "Events Lost",
@@ -149,57 +162,62 @@ def loss_event(entry: Entry, count: int, message: str) -> dict[str, Any]:
 
 
 def record(entry: Entry, rules: Rules = ()) -> dict[str, Any] | None:
-    """Return the event for any entry but a sudo command; None if another entry says the same."""
-    said = text(entry, "MESSAGE")
+    """Convert a journal entry, other than a sudo command, to an audit event; None if it is
+    redundant.
+    """
+    entry_message = text(entry, "MESSAGE")
     is_root = uid_of(entry) == 0
     if is_root and (found := _of_systemd(entry, rules) or _of_sshd(entry, rules)):
         return found
-    if text(entry, "_PID") == "1" or _REPEATED.match(said):
+    if text(entry, "_PID") == "1" or _REPEATED.match(entry_message):
         return None
-    made = event(entry, 0, 99, 2 if number(entry, "PRIORITY", 6) <= 4 else 1)
+    log_event = event(entry, 0, 99, 2 if number(entry, "PRIORITY", 6) <= 4 else 1)
     # OCSF's base event has no actor.
-    made["unmapped"]["actor"] = {
+    log_event["unmapped"]["actor"] = {
         "user": {"name": clean(account_name(uid_of(entry)))},
         "process": {"name": clean(program_of(entry))},
     }
-    by = text(entry, "SYSLOG_IDENTIFIER") or program_of(entry)
-    message = clean(f"{by}: {said}", LONGEST_TEXT, rules)
-    return {**made, "activity_name": "Log Message", "message": message}
+    program = text(entry, "SYSLOG_IDENTIFIER") or program_of(entry)
+    message = clean(f"{program}: {entry_message}", LONGEST_TEXT, rules)
+    return {**log_event, "activity_name": "Log Message", "message": message}
 
 
 def _of_systemd(entry: Entry, rules: Rules) -> dict[str, Any] | None:
-    about = text(entry, "MESSAGE_ID")
-    if about not in (DROPPED, STARTED, *_ENDED):
+    """Return the event for a unit's start or stop, or for lines that journald dropped; otherwise
+    None.
+    """
+    message_id = text(entry, "MESSAGE_ID")
+    if message_id not in (DROPPED, STARTED, *_ENDED):
         return None
-    said = clean(text(entry, "MESSAGE"), LONGEST_TEXT, rules)
-    if about == DROPPED and program_of(entry).startswith("systemd-journal"):
+    message = clean(text(entry, "MESSAGE"), LONGEST_TEXT, rules)
+    if message_id == DROPPED and program_of(entry).startswith("systemd-journal"):
         count = number(entry, "N_DROPPED", 1)
-        some = f"{count} lines" if "N_DROPPED" in entry else "Lines"
-        return loss_event(entry, count, f"{some} of the journal are missing: {said}")
-    if about == DROPPED or text(entry, "_PID") != "1":
+        amount = f"{count} lines" if "N_DROPPED" in entry else "Lines"
+        return loss_event(entry, count, f"{amount} of the journal are missing: {message}")
+    if message_id == DROPPED or text(entry, "_PID") != "1":
         return None
-    activity, status = (3, 1) if about == STARTED else (4, _ENDED[about])
+    activity, status = (3, 1) if message_id == STARTED else (4, _ENDED[message_id])
     unit = {"name": clean(text(entry, "UNIT")), "vendor_name": "systemd"}
-    return {**event(entry, 6002, activity, status), "app": unit, "message": said}
+    return {**event(entry, 6002, activity, status), "app": unit, "message": message}
 
 
 def _of_sshd(entry: Entry, rules: Rules) -> dict[str, Any] | None:
-    said = text(entry, "MESSAGE")
+    message = text(entry, "MESSAGE")
     if not program_of(entry).startswith("sshd"):
         return None
-    if found := _LOGIN.match(said):
-        status, who, address = 1, found[2], found[3]
+    if found := _LOGIN.match(message):
+        status, user_name, address = 1, found[2], found[3]
         detail = {"auth_protocol": clean(found[1])}
-    elif found := _FAILED.match(said):
-        status, who, address = 2, found[1].removesuffix(" from"), found[2]
-        detail = {"status_detail": clean(said, LONGEST_TEXT, rules)}
+    elif found := _FAILED.match(message):
+        status, user_name, address = 2, found[1].removesuffix(" from"), found[2]
+        detail = {"status_detail": clean(message, LONGEST_TEXT, rules)}
     else:
         return None
     try:
         source = {"ip": str(ipaddress.ip_address(address.partition("%")[0]))}
     except ValueError:
         source = {"name": clean(address)}
-    user = {"name": clean(who)}
+    user = {"name": clean(user_name)}
     return {
         **event(entry, 3002, 1, status),
         "user": user,

@@ -20,7 +20,8 @@ Fields = dict[str, Any]
 
 
 class Event(NamedTuple):
-    """
+    """One audit event, as text and as parsed fields.
+
     :param text: the line that the next event's hash covers.
     :param is_original: False if a receiver parsed the line, so that *text* is a reconstruction.
     """
@@ -76,13 +77,15 @@ def is_event(value: Any) -> bool:
 
 
 def _field(fields: Fields, name: str) -> Any:
-    """Return an object, which is under ``unmapped`` if the event's OCSF class lacks it."""
+    """Return an event's nested object *name*, which is under ``unmapped`` if its OCSF class lacks
+    it.
+    """
     return fields.get(name) or fields.get("unmapped", {}).get(name) or {}
 
 
 def hostname_of(fields: Fields) -> str:
-    place = fields.get("dst_endpoint") or _field(fields, "device")
-    return str(place.get("hostname", ""))
+    endpoint = fields.get("dst_endpoint") or _field(fields, "device")
+    return str(endpoint.get("hostname", ""))
 
 
 def log_of(fields: Fields) -> str:
@@ -112,13 +115,17 @@ def person(fields: Fields) -> str:
 
 
 def people_of(fields: Fields) -> list[str]:
-    """Return the names by which ``--who`` finds the event."""
+    """Return the operator, login user and principal of an event, which ``--who`` is matched
+    against.
+    """
     login = str(fields.get("unmapped", {}).get("login_user", ""))
     return [name for name in (person(fields), login, principal_of(fields)) if name]
 
 
 def subjects_of(fields: Fields) -> list[str]:
-    """Return the names by which ``--what`` finds the event."""
+    """Return the resources, commands and operation of an event, which ``--what`` is matched
+    against.
+    """
     named = [str(item.get("name", "")) for item in fields.get("resources", [])]
     commands = map(str, fields.get("unmapped", {}).get("commands", []))
     return [*named, *commands, _operation(fields)]
@@ -133,9 +140,9 @@ def _operation(fields: Fields) -> str:
 
 
 def loss_of(fields: Fields, previous_time: int) -> Loss | None:
-    """Return the loss that an event reports, if any.
+    """Return the loss of events that an audit event reports, if any.
 
-    :param previous_time: of the event before it, where a loss of unknown start can have begun.
+    :param previous_time: the time of the preceding event, used if the loss has no start time.
     """
     if (fields["class_uid"], fields["activity_id"]) != (6002, 99) or not fields.get("count"):
         return None

@@ -1,11 +1,11 @@
-"""Sends a host's audit records to the company's SIEM over TLS, and loses none.
+"""The audit forwarder: sends a host's audit events to the SIEM over TLS, at least once.
 
-Runs on hosts, as a user of its own: ``python3 -I THIS CONFIG``
+Runs on hosts, as its own user: ``python3 -I THIS CONFIG``
 
-The files are the queue: nothing is copied into another. RELP acknowledges each record. Plain syslog
-(RFC 5425) acknowledges none, so what is younger than `_AGAIN_S` is sent again after a break. The
-place up to which all has arrived is written over in its file, as a full disk takes no new one.
-Certificates are read for each connection, and a renewed one begins the next.
+The log files are the queue; nothing is copied. RELP acknowledges each event. Plain syslog (RFC
+5425) acknowledges none, so events sent in the last `_AGAIN_S` seconds are sent again after a
+disconnect. The file of delivery offsets is overwritten in place, because a full disk has no room
+for a new one. Certificates are read for each connection, and a renewal causes a reconnect.
 """
 
 from __future__ import annotations
@@ -37,24 +37,27 @@ _FIRST_PAUSE_S, _LONGEST_PAUSE_S = 1, 60
 _MOST, _WINDOW = 500, 128
 _PLACES_SIZE = 4096
 _LONGEST_HEAD = 64
-# Number, command, length; data follow unless there are none.
+# A RELP header: transaction number, command and length. Data follows unless the length is 0.
 _ANSWER = re.compile(rb"\d+ (\w+) (\d{1,6})([ \n])")
 
 Batch = Sequence[tuple[Place, bytes]]
 
 
 class Refused(OSError):
-    """The receiver does not do what its protocol has."""
+    """The SIEM rejected an event, closed the connection or violated the protocol."""
 
 
 def framed(line: bytes, host: str) -> bytes:
-    """As RFC 5424 has it: facility 10 (security), severity 5 (notice)."""
+    """Prefix an event with an RFC 5424 header: facility 10 (security), severity 5 (notice)."""
     stamp = time.strftime("%Y-%m-%dT%H:%M:%SZ", time.gmtime())
     return f"<85>1 {stamp} {host} strongbox - audit - ".encode() + line
 
 
 class Relp:
-    """https://github.com/rsyslog/librelp/blob/master/doc/relp.html: each record is answered."""
+    """Sends events with RELP, which acknowledges each one.
+
+    See https://github.com/rsyslog/librelp/blob/master/doc/relp.html.
+    """
 
     def __init__(self, connection: ssl.SSLSocket, host: str) -> None:
         self.connection, self.host, self.number, self.held = connection, host, 0, b""
@@ -68,7 +71,9 @@ class Relp:
         self.open.append(place)
 
     def _answers(self, most: int) -> Iterator[Place]:
-        """Reads until no more than so many are missing; gives the places that arrived."""
+        """Read responses until at most *most* are outstanding, and yield the acknowledged
+        offsets.
+        """
         while len(self.open) > most:
             command, data = self._answer()
             if command != b"rsp":
@@ -86,13 +91,13 @@ class Relp:
 
     def _answer(self) -> tuple[bytes, bytes]:
         while True:
-            found = _ANSWER.match(self.held)
-            if found:
-                end = found.end() + int(found[2])
-                if found[3] == b"\n" or len(self.held) > end:
-                    data = self.held[found.end() : end]
-                    self.held = self.held[end + (found[3] == b" ") :]
-                    return found[1], data
+            header = _ANSWER.match(self.held)
+            if header:
+                end = header.end() + int(header[2])
+                if header[3] == b"\n" or len(self.held) > end:
+                    data = self.held[header.end() : end]
+                    self.held = self.held[end + (header[3] == b" ") :]
+                    return header[1], data
             elif len(self.held) > _LONGEST_HEAD:
                 raise Refused(
                     "the receiver does not speak RELP: correct the port in audit_siem, or use "
@@ -101,7 +106,7 @@ class Relp:
             self.held += received(self.connection)
 
     def records(self, batch: Batch) -> Iterator[Place]:
-        """Sends them; gives the places up to which all has arrived."""
+        """Send a batch of events, and yield the offset of each as it is acknowledged."""
         for place, line in batch:
             self._send(b"syslog", framed(line, self.host), place)
             if len(self.open) >= _WINDOW:
@@ -115,13 +120,21 @@ class Relp:
 
 
 class Syslog:
-    """RFC 5425: octets counted."""
+    """Sends events as syslog over TLS with octet counting (RFC 5425), which has no
+    acknowledgements.
+    """
 
     def __init__(self, connection: ssl.SSLSocket, host: str) -> None:
         self.connection, self.host = connection, host
         self.young: deque[tuple[float, Batch]] = deque()
 
     def records(self, batch: Batch) -> Iterator[Place]:
+        """Send a batch of events, and yield the offsets of earlier ones that now count as
+        delivered.
+
+        An event counts as delivered `_AGAIN_S` seconds after it was sent, if the TCP send queue is
+        empty.
+        """
         for _, line in batch:
             data = framed(line, self.host)
             self.connection.sendall(b"%d %s" % (len(data), data))
@@ -129,7 +142,7 @@ class Syslog:
             self.young.append((time.monotonic(), batch))
         self.connection.settimeout(0)
         with suppress(ssl.SSLWantReadError):
-            while True:  # what it says means nothing, but that it is there
+            while True:  # discard any data; reading only detects a closed connection
                 received(self.connection)
         self.connection.settimeout(_ANSWERS_S)
         waiting = fcntl.ioctl(self.connection.fileno(), termios.TIOCOUTQ, b"\0" * 4)
@@ -138,6 +151,7 @@ class Syslog:
 
 
 def received(connection: ssl.SSLSocket) -> bytes:
+    """Read from the connection to the SIEM; raise `Refused` if it was closed."""
     got = connection.recv(1 << 16)
     if not got:
         raise Refused(
@@ -149,7 +163,8 @@ def received(connection: ssl.SSLSocket) -> bytes:
 
 @contextmanager
 def connected(config: dict[str, Any]) -> Iterator[Relp | Syslog]:
-    to, trusted, identity = config["receiver"], config["trusted"], config["identity"]
+    """Connect to the SIEM with mTLS, yield a RELP or syslog session, and close it cleanly."""
+    receiver, trusted, identity = config["receiver"], config["trusted"], config["identity"]
     context = ssl.create_default_context(cafile=trusted or None)
     context.minimum_version = ssl.TLSVersion.TLSv1_2
     # The same result with every Python: 3.13 would refuse a CA without keyUsage, and earlier ones
@@ -157,25 +172,26 @@ def connected(config: dict[str, Any]) -> Iterator[Relp | Syslog]:
     context.verify_flags |= _PARTIAL_CHAIN
     context.verify_flags &= ~ssl.VERIFY_X509_STRICT
     context.load_cert_chain(identity)
-    plain = socket.create_connection((to["host"], to["port"]), timeout=_ANSWERS_S)
+    plain = socket.create_connection((receiver["host"], receiver["port"]), timeout=_ANSWERS_S)
     with closing(plain):
         plain.setsockopt(socket.IPPROTO_TCP, socket.TCP_USER_TIMEOUT, _ANSWERS_S * 1000)
         plain.setsockopt(socket.SOL_SOCKET, socket.SO_KEEPALIVE, 1)
-        with context.wrap_socket(plain, server_hostname=to["host"]) as connection:
-            kind = Relp if to["kind"] == "relp" else Syslog
-            link = kind(connection, config["host"])
-            yield link
+        with context.wrap_socket(plain, server_hostname=receiver["host"]) as connection:
+            kind = Relp if receiver["kind"] == "relp" else Syslog
+            session = kind(connection, config["host"])
+            yield session
             connection.settimeout(_CLOSES_S)
             with suppress(OSError):  # the receiver may close first
-                if isinstance(link, Relp):
-                    link.close()
+                if isinstance(session, Relp):
+                    session.close()
             with suppress(OSError):
                 connection.unwrap()  # sends close_notify (RFC 5425, 4.4)
 
 
 class Sender:
-    """
-    :ivar arrived: the place up to which all has, of each folder.
+    """Sends the events in a host's audit logs to the SIEM, and records how far they are delivered.
+
+    :ivar arrived: the delivery offset of each log folder.
     """
 
     def __init__(self, config: dict[str, Any]) -> None:
@@ -191,7 +207,10 @@ class Sender:
             sys.exit(0)
 
     def _keep(self, reason: str = "") -> None:
-        """Always of the same size: written over, it needs no room on the disk."""
+        """Save the delivery offsets and the last error.
+
+        The file has a fixed size and is overwritten in place, so this works on a full disk.
+        """
         text = json.dumps({"arrived": self.arrived, "reason": reason[:1000]}).encode()
         descriptor = os.open(self.file, os.O_WRONLY | os.O_CREAT, 0o640)
         try:
@@ -200,51 +219,55 @@ class Sender:
             os.close(descriptor)
 
     def _shown(self) -> list[tuple[int, int]]:
-        """Which files a connection begins with."""
+        """Return the inode and modification time of the certificate and CA files, to detect a
+        renewal.
+        """
         files = filter(None, (self.config["identity"], self.config["trusted"]))
         return [(found.st_ino, found.st_mtime_ns) for found in map(os.stat, files)]
 
     def once(self) -> None:
-        """Send until a certificate is renewed or the unit is stopped."""
-        shown = self._shown()
+        """Connect and send events until a certificate is renewed or the unit is stopped."""
+        versions = self._shown()
         with connected(self.config) as link:
             self.is_connected = True
             self._keep()
             sent = dict(self.arrived)
-            while shown == self._shown() and not self.is_stopping:
+            while versions == self._shown() and not self.is_stopping:
                 batch = [
                     item
                     for folder in self.config["folders"].values()
                     for item in unsent(folder, sent.get(folder), _MOST)
                 ]
-                for folder, name, at in link.records(batch):
-                    self.arrived[folder] = (name, at)
-                    self._keep()  # each, as whoever begins anew sends all others again
+                for folder, name, offset in link.records(batch):
+                    self.arrived[folder] = (name, offset)
+                    # after each event, as a restart resends everything after the offset
+                    self._keep()
                     self.pause_s = _FIRST_PAUSE_S
-                sent.update({folder: (name, at) for (folder, name, at), _ in batch})
+                sent.update({folder: (name, offset) for (folder, name, offset), _ in batch})
                 if not batch:
                     time.sleep(_LOOKS_S)
 
     def forever(self) -> None:
+        """Send events until stopped, reconnecting after errors with exponential backoff."""
         reason = ""
         while not self.is_stopping:
             try:
                 self.once()
                 continue
-            except OSError as error:  # those of TLS too
-                said = " ".join(str(error).split())
+            except OSError as error:  # includes TLS errors
+                message = " ".join(str(error).split())
             finally:
                 self.is_connected = False
             if self.is_stopping:
                 return
-            if said != reason:
-                to = self.config["receiver"]
-                print(f"<4>{to['host']}:{to['port']}: {said}; retrying")
+            if message != reason:
+                receiver = self.config["receiver"]
+                print(f"<4>{receiver['host']}:{receiver['port']}: {message}; retrying")
                 sys.stdout.flush()
-                reason = said
+                reason = message
             with suppress(OSError):
-                self._keep(said)
-            # Hosts that lost the receiver together must not come back to it together.
+                self._keep(message)
+            # The jitter keeps hosts that lost the connection together from reconnecting together.
             time.sleep(self.pause_s * random.uniform(0.5, 1))
             self.pause_s = min(2 * self.pause_s, _LONGEST_PAUSE_S)
 

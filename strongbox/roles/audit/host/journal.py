@@ -39,12 +39,13 @@ _SECURITY = ("SYSLOG_FACILITY=4", "SYSLOG_FACILITY=10")
 _KEYS = "strongbox-key"  # the key service's SyslogIdentifier
 _QUIET_S, _TOGETHER_S, _TIDIES_S, _PAUSE_S = 2, 60, 300, 5
 _MOST_HELD = 2000
-# For each user but root. That for sudo holds more than 10,000 commands.
+# Hourly budgets for each user except root. The sudo budget holds more than 10,000 commands.
 _BUDGET_BYTES, _BUDGET_MS = {"messages": 100_000, "sudo": 5_000_000}, 3_600_000
 
 
 def follow(unit: str, cursor: str) -> Iterator[Entry | None]:
-    """Yield the journal's entries as they come, and None whenever there was none for a while.
+    """Yield the journal's audit-relevant entries as they arrive, and None after each quiet
+    interval.
 
     :raises OSError: when journalctl fails.
     """
@@ -62,18 +63,18 @@ def follow(unit: str, cursor: str) -> Iterator[Entry | None]:
     command += ["_PID=1", *units]
     with subprocess.Popen(command, stdout=subprocess.PIPE) as process:
         assert process.stdout
-        held = bytearray()
+        buffer = bytearray()
         try:
             while True:
                 if not select.select([process.stdout], [], [], _QUIET_S)[0]:
                     yield None
                     continue
-                got = os.read(process.stdout.fileno(), 1 << 16)
-                if not got:
+                chunk = os.read(process.stdout.fileno(), 1 << 16)
+                if not chunk:
                     break
-                held += got
-                if b"\n" in got:
-                    *lines, held = held.split(b"\n")
+                buffer += chunk
+                if b"\n" in chunk:
+                    *lines, buffer = buffer.split(b"\n")
                     yield from (shortened(json.loads(line)) for line in lines)
             if process.wait() != -signal.SIGTERM:  # as when systemd stops the unit
                 raise OSError(
@@ -105,7 +106,9 @@ def after(cursor: str, entries: Iterator[Entry | None]) -> Iterator[Entry | None
 
 
 class Budgets:
-    """Keeps each user but root from filling the log, and counts the excess."""
+    """Limits the bytes that each user except root may log per hour, and counts the
+    dropped events.
+    """
 
     def __init__(self) -> None:
         self.hour = 0
@@ -113,6 +116,9 @@ class Budgets:
         self.notices: dict[tuple[str, str], dict[str, Any]] = {}
 
     def admits(self, made: dict[str, Any]) -> bool:
+        """Charge an event to its user's budget. If that is exceeded, count the event as lost and
+        return False.
+        """
         user, uid, hour = principal_of(made), made["unmapped"]["uid"], made["time"] // _BUDGET_MS
         budget = "sudo" if "commands" in made["unmapped"] else "messages"
         # sudo may have become root by the time that it logs its caller's command.
@@ -142,30 +148,34 @@ class Budgets:
 def gathered(
     entries: Iterator[Entry | None], rules: Rules = ()
 ) -> Iterator[tuple[list[dict[str, Any]], str]]:
-    """Yield batches of events, each with the cursor up to which it is complete.
+    """Convert journal entries to batches of events, each with the cursor up to which it is
+    complete.
 
-    sudo commands wait for others of their session. A batch may be empty.
+    sudo commands are held back so that those of one session can be grouped. A batch may be empty.
     """
-    held: list[Entry] = []
+    sudo_entries: list[Entry] = []
     runs: Runs = {}
     budgets, cursor, since = Budgets(), "", time.monotonic()
     for entry in entries:
-        made = []
+        events = []
         if entry:
             cursor = text(entry, "__CURSOR")
             if is_sudo(entry):
-                held.append(entry)
-            elif (found := record(entry, rules)) and budgets.admits(found):
-                made.append(found)
-        is_due = time.monotonic() - since >= _TOGETHER_S or len(held) >= _MOST_HELD
-        if made or is_due or (held and not entry):
-            ran = [*filter(budgets.admits, sudo_events(held, rules, runs))]
-            yield [*ran, *budgets.take_notices(), *made], cursor
-            held, since = [], time.monotonic()
+                sudo_entries.append(entry)
+            elif (converted := record(entry, rules)) and budgets.admits(converted):
+                events.append(converted)
+        is_due = time.monotonic() - since >= _TOGETHER_S or len(sudo_entries) >= _MOST_HELD
+        if events or is_due or (sudo_entries and not entry):
+            command_events = [*filter(budgets.admits, sudo_events(sudo_entries, rules, runs))]
+            yield [*command_events, *budgets.take_notices(), *events], cursor
+            sudo_entries, since = [], time.monotonic()
 
 
 def record_journal(config: Mapping[str, Any]) -> None:
-    """Run for ever. While the log cannot be written, the entries wait in the journal."""
+    """Append the journal's events to the host's audit log, for ever.
+
+    While the log cannot be written, the entries wait in the journal.
+    """
     folder, gib = config["folders"]["host"], config["keep"]["gib"] / 10
     rules = [compiled(rule) for rule in config["rules"]]
     chain, tidied, reason = None, -math.inf, ""

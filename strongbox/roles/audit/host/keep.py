@@ -1,7 +1,8 @@
-"""Keeps the audit records of a host's service: compressed once they have arrived, and none too old.
+"""The retention job for a service's audit log: compresses delivered files and deletes expired ones.
 
-Runs on hosts, as the service, without a network: ``python3 -I THIS CONFIG``. It also writes for
-node_exporter how long records wait, and for how many periods none was written.
+Runs on hosts, as the service's user, without a network: ``python3 -I THIS CONFIG``. It also writes
+metrics for node_exporter: how long events have waited for delivery, and for how many periods none
+was logged.
 """
 
 from __future__ import annotations
@@ -19,14 +20,14 @@ _PART_OF_VOLUME = 10
 
 
 def told(config: Mapping[str, Any]) -> str:
-    """Metrics of each folder."""
-    places, lines = read_places(Path(config["places"])), []
+    """Return the delivery lag and the silence of each audit log as Prometheus metrics."""
+    offsets, lines = read_places(Path(config["places"])), []
     for name, folder in sorted(config["folders"].items()):
-        left = unsent(folder, places.get(folder), 1) if config["receiver"] else []
-        waits = max(0, time.time() - written(left[0][1])) if left else 0
-        lines.append(f'strongbox_audit_waiting_seconds{{of="{name}"}} {waits:.0f}\n')
+        pending = unsent(folder, offsets.get(folder), 1) if config["receiver"] else []
+        lag_s = max(0, time.time() - written(pending[0][1])) if pending else 0
+        lines.append(f'strongbox_audit_waiting_seconds{{of="{name}"}} {lag_s:.0f}\n')
         last = last_line(folder)
-        if last and name != "host":  # where nothing may have happened
+        if last and name != "host":  # the host's own log has no heartbeat
             periods = max(0, time.time() - written(last)) / config["period_s"]
             lines.append(f'strongbox_audit_silent_periods{{of="{name}"}} {periods:.2f}\n')
     return "".join(sorted(lines))

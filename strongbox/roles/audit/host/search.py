@@ -32,10 +32,10 @@ _PENDING = "lost"
 
 @dataclass(frozen=True)
 class Wanted:
-    """The filter of a search.
+    """The criteria of a search in the audit log.
 
     :param who: name of a user, application or operator; may contain ``*``.
-    :param what: the same for a topic, group, other resource, or Kafka request.
+    :param what: name of a topic, group, other resource, or Kafka request; may contain ``*``.
     :param since: in milliseconds since 1970, like ``until``.
     """
 
@@ -65,7 +65,9 @@ class Wanted:
 
 
 def _named(pattern: str, found: Iterable[str]) -> bool:
-    """Whether a name matches. A prefixed ACL matches every name that has its prefix."""
+    """Return whether a glob matches any name. A prefixed ACL matches every name that has its
+    prefix.
+    """
     return not pattern or any(
         fnmatchcase(name, pattern) or (name.endswith("*") and pattern.startswith(name[:-1]))
         for name in found
@@ -74,10 +76,10 @@ def _named(pattern: str, found: Iterable[str]) -> bool:
 
 def lines(paths: Iterable[Path]) -> Iterator[bytes]:
     for path in paths:
-        packed = path.suffix == ".gz"
-        if not packed and not path.exists():  # it was compressed meanwhile
-            path, packed = Path(f"{path}.gz"), True
-        with gzip.open(path) if packed else path.open("rb") as file:
+        is_gzip = path.suffix == ".gz"
+        if not is_gzip and not path.exists():  # it was compressed meanwhile
+            path, is_gzip = Path(f"{path}.gz"), True
+        with gzip.open(path) if is_gzip else path.open("rb") as file:
             yield from file
 
 
@@ -89,9 +91,9 @@ def files(folder: str) -> list[Path]:
 
 
 def events_in(folder: str, since: int = 0) -> Iterator[Event | None]:
-    """Read a log from that time on; None stands for a line that is not an event.
+    """Read a log's events from the time *since* on. None stands for a line that is not an event.
 
-    It begins with an earlier event if there is one, so that a gap before the recent ones shows.
+    Reading starts with an earlier event if there is one, so that a gap before *since* is detected.
     """
     paths = files(folder)
     recent = next((at for at, path in enumerate(paths) if _modified(path) >= since), len(paths))
@@ -103,7 +105,7 @@ def events_in(folder: str, since: int = 0) -> Iterator[Event | None]:
 
 
 def _events_of(paths: Iterable[Path]) -> Iterator[Event | None]:
-    # A line without an end is still being written, or was left by a crash.
+    # A line without a newline is still being written, or was left by a crash.
     return (parse_event(line) for line in lines(paths) if line.endswith(b"\n") and line.strip())
 
 
@@ -125,7 +127,8 @@ def _modified(path: Path) -> float:
 
 @dataclass
 class Found:
-    """
+    """The events that match a search, and the losses that could hide further matches.
+
     :param left_out: how many older events match too.
     :param losses: within the searched period, added up for each log and principal.
     :param strange: how many lines are not events.
@@ -142,36 +145,43 @@ class Found:
 
 
 def search(folders: list[str], wanted: dict[str, Any], most: int) -> Found:
-    """Return the newest events of a host that match a `Wanted`."""
+    """Return the *most* newest events in a host's audit logs that match a `Wanted`, given as a
+    dict.
+    """
     filter_, deleted = Wanted(**wanted), list[Loss]()
     logs = (_noting_gaps(events_in(folder, filter_.since), deleted) for folder in folders)
-    found = select((event for log in logs for event in log), wanted, most)
-    found.losses += filter(filter_.is_affected_by, filter(None, map(pending_loss, folders)))
-    found.deleted = [*filter(filter_.is_affected_by, deleted)]
-    found.empty = [folder for folder in folders if not first_event(files(folder))]
-    return found
+    result = select((event for log in logs for event in log), wanted, most)
+    result.losses += filter(filter_.is_affected_by, filter(None, map(pending_loss, folders)))
+    result.deleted = [*filter(filter_.is_affected_by, deleted)]
+    result.empty = [folder for folder in folders if not first_event(files(folder))]
+    return result
 
 
 def _noting_gaps(events: Iterable[Event | None], gaps: list[Loss]) -> Iterator[Event | None]:
-    """Pass the events of one log on, and add the sequence numbers that it skips to *gaps*."""
-    sequence = at = 0
+    """Yield one log's events unchanged, and append a loss to *gaps* wherever sequence numbers are
+    missing.
+    """
+    sequence = previous_time = 0
     for event in events:
         if event:
             fields = event.fields
             if (count := fields["metadata"]["sequence"] - sequence - 1) > 0:
-                why = "they have been deleted from the host"
-                gaps.append(Loss(log_of(fields), count, at, fields["time"], why))
-            sequence, at = fields["metadata"]["sequence"], fields["time"]
+                cause = "they have been deleted from the host"
+                gaps.append(Loss(log_of(fields), count, previous_time, fields["time"], cause))
+            sequence, previous_time = fields["metadata"]["sequence"], fields["time"]
         yield event
 
 
 def select(events: Iterable[Event | None], wanted: dict[str, Any], most: int) -> Found:
-    filter_, found, count, strange = Wanted(**wanted), deque[str](maxlen=most), 0, 0
+    """Return the last *most* of *events* that match a `Wanted`, given as a dict, and the reported
+    losses.
+    """
+    filter_, matching, count, invalid_lines = Wanted(**wanted), deque[str](maxlen=most), 0, 0
     times: dict[str, int] = {}
     losses: dict[tuple[str, str, bool], Loss] = {}
     for event in events:
         if not event:
-            strange += 1
+            invalid_lines += 1
             continue
         log = log_of(event.fields)
         loss = loss_of(event.fields, times.get(log, 0))
@@ -180,9 +190,9 @@ def select(events: Iterable[Event | None], wanted: dict[str, Any], most: int) ->
             key = (log, loss.principal, loss.is_gap)
             losses[key] = _added(losses[key], loss) if key in losses else loss
         if filter_.has(event.fields):
-            found.append(event.text.decode(errors="replace"))
+            matching.append(event.text.decode(errors="replace"))
             count += 1
-    return Found(list(found), count - len(found), [*losses.values()], strange)
+    return Found(list(matching), count - len(matching), [*losses.values()], invalid_lines)
 
 
 def _added(earlier: Loss, later: Loss) -> Loss:
@@ -211,13 +221,13 @@ def pending_loss(folder: str) -> Loss | None:
 
 
 def check_folders(folders: list[str], checkpoints: Checkpoints | None = None) -> Checked:
-    """Check the hash chain of each log."""
-    found = Checked([], 0)
+    """Verify the hash chain of the audit log in each folder."""
+    report = Checked([], 0)
     for folder in folders:
-        one, pending = check_log(events_in(folder), checkpoints or {}), pending_loss(folder)
-        for server in one.servers:
+        single, pending = check_log(events_in(folder), checkpoints or {}), pending_loss(folder)
+        for server in single.servers:
             server.lost += pending.count if pending else 0
-        found.servers += one.servers
-        found.strange += one.strange
-        found.empty += [] if one.servers else [folder]
-    return found
+        report.servers += single.servers
+        report.strange += single.strange
+        report.empty += [] if single.servers else [folder]
+    return report

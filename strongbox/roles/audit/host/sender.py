@@ -1,4 +1,4 @@
-"""What sends a host's audit records."""
+"""Probes whether the audit forwarder is running with its current files."""
 
 from __future__ import annotations
 
@@ -8,13 +8,14 @@ from strongbox.roles.common.host.service import is_older, unit_state
 
 
 def sends(unit: str, files: list[str]) -> bool:
-    """Whether it runs as these say, and starts with the service.
+    """Return whether the forwarder's unit is active, enabled, and was started after its files
+    changed.
 
-    :param files: that it was started with.
+    :param files: the paths of the forwarder's programs, configuration and units.
     """
-    shown = unit_state(unit, "ActiveState", "UnitFileState", "ActiveEnterTimestamp")
+    state = unit_state(unit, "ActiveState", "UnitFileState", "ActiveEnterTimestamp")
     return (
-        shown["ActiveState"] == "active"
-        and shown["UnitFileState"] == "enabled"
-        and not is_older(shown["ActiveEnterTimestamp"], *map(Path, files))
+        state["ActiveState"] == "active"
+        and state["UnitFileState"] == "enabled"
+        and not is_older(state["ActiveEnterTimestamp"], *map(Path, files))
     )

@@ -42,9 +42,10 @@ Runs = dict[tuple[str, str, str], tuple[str, str]]
 
 
 class _Group(NamedTuple):
-    """What the commands of one event have in common.
+    """The attributes that the sudo commands of one audit event share.
 
-    :param doubt: why the line may not be what it seems.
+    :param doubt: ``unverified`` or ``ambiguous`` if the journal line could be forged; otherwise
+        empty.
     """
 
     who: str
@@ -58,33 +59,38 @@ class _Group(NamedTuple):
 
 def is_sudo(entry: Entry) -> bool:
     """Whether an entry is sudo's line about a command, or a part of one."""
-    said = text(entry, "MESSAGE")
-    found = _SUDO_LINE.fullmatch(said)
-    if not found and not said.startswith(_RS_START):
+    message = text(entry, "MESSAGE")
+    parsed = _SUDO_LINE.fullmatch(message)
+    if not parsed and not message.startswith(_RS_START):
         return False
     if executable := text(entry, "_EXE"):
         return bool(_SUDO_EXE.fullmatch(executable))
-    # The process was gone when journald looked. Users can speak for themselves alone.
-    is_own = said.startswith(_RS_START) or bool(found and found[1] == _caller(entry, found[1]))
+    # The process had exited when journald inspected it. Accept a user's line only if it names that
+    # user.
+    is_own = message.startswith(_RS_START) or bool(
+        parsed and parsed[1] == _caller(entry, parsed[1])
+    )
     return program_of(entry) == "sudo" and is_own
 
 
 def _caller(entry: Entry, named: str) -> str:
-    """Return who called sudo: the kernel's answer, unless root wrote the line."""
+    """Return the user who called sudo: by the kernel's user ID, or *named* if root wrote
+    the line.
+    """
     return named if named and uid_of(entry) == 0 else account_name(uid_of(entry))
 
 
 def sudo_events(entries: Sequence[Entry], rules: Rules, runs: Runs) -> list[dict[str, Any]]:
-    """Return one event for the commands of each session, or more if they do not fit.
+    """Return one audit event for the sudo commands of each session, or several if they do not fit.
 
-    :param runs: updated with the runs that these commands announce.
+    :param runs: updated with the strongbox runs that these commands announce.
     """
     groups: dict[_Group, list[tuple[Entry, str]]] = {}
     for entry, named, line in _joined(entries):
         head, *commands = _COMMAND.split(line)
-        who = clean(_caller(entry, named))
+        caller = clean(_caller(entry, named))
         session = text(entry, "_AUDIT_SESSION") or text(entry, "_SYSTEMD_SESSION")
-        login = (text(entry, "_BOOT_ID"), session, who)
+        login = (text(entry, "_BOOT_ID"), session, caller)
         reasons = (part.strip() for part in re.split(r"\b[A-Z]+=", head)[0].split(";"))
         target, refusal = "".join(_TARGET.findall(head)[-1:]), "; ".join(filter(None, reasons))
         run = runs.get(login)
@@ -98,7 +104,7 @@ def sudo_events(entries: Sequence[Entry], rules: Rules, runs: Runs) -> list[dict
         if len(commands) > 1 or not named:
             target, refusal, doubt = "", refusal if named else "", "ambiguous"
         group = _Group(
-            who, uid_of(entry), session, clean(target.strip()), clean(refusal, rules=rules),
+            caller, uid_of(entry), session, clean(target.strip()), clean(refusal, rules=rules),
             doubt, run,
         )  # fmt: skip
         groups.setdefault(group, []).extend(
@@ -107,66 +113,76 @@ def sudo_events(entries: Sequence[Entry], rules: Rules, runs: Runs) -> list[dict
         )
     for old in [*runs][:-_MOST_RUNS]:
         del runs[old]
-    return [_ran(group, some) for group, ran in groups.items() for some in _batches(ran)]
+    return [
+        _ran(group, batch)
+        for group, group_commands in groups.items()
+        for batch in _batches(group_commands)
+    ]
 
 
 def _joined(entries: Sequence[Entry]) -> Iterator[tuple[Entry, str, str]]:
-    """Yield each line with its parts joined: the first entry, the user named in it, and the rest.
+    """Reassemble the lines that sudo split. Yield each line's first entry, named user and remaining
+    text.
 
-    A part without a beginning names no user, and is dropped unless it can hold the command.
+    A continuation without a first part names no user, and is dropped unless it can hold the
+    command.
     """
-    found: list[tuple[Entry, str, list[str]]] = []
+    joined: list[tuple[Entry, str, list[str]]] = []
     by_process: dict[tuple[str, int], list[str]] = {}
     for entry in entries:
-        said = text(entry, "MESSAGE").removesuffix(_RS_END)
-        line = None if said.startswith(_RS_START) else _SUDO_LINE.fullmatch(said)
+        message = text(entry, "MESSAGE").removesuffix(_RS_END)
+        line = None if message.startswith(_RS_START) else _SUDO_LINE.fullmatch(message)
         process = (text(entry, "_PID"), uid_of(entry))
         if line and not line[2].startswith(_CONTINUED):
             by_process[process] = [line[2]]
-            found.append((entry, line[1], by_process[process]))
+            joined.append((entry, line[1], by_process[process]))
             continue
         if process not in by_process:
             by_process[process] = []
-            found.append((entry, "", by_process[process]))
-        by_process[process].append(line[2][len(_CONTINUED) :] if line else said[len(_RS_START) :])
-    for entry, named, parts in found:
+            joined.append((entry, "", by_process[process]))
+        by_process[process].append(
+            line[2][len(_CONTINUED) :] if line else message[len(_RS_START) :]
+        )
+    for entry, named, parts in joined:
         if named or _COMMAND.search("".join(parts)):
             yield entry, named, "".join(parts)
 
 
 def _batches(ran: list[tuple[Entry, str]]) -> Iterator[list[tuple[Entry, str]]]:
-    some: list[tuple[Entry, str]] = []
+    batch: list[tuple[Entry, str]] = []
     size = 0
     for item in ran:
-        more = len(json.dumps(item[1], ensure_ascii=False).encode()) + 1
+        item_size = len(json.dumps(item[1], ensure_ascii=False).encode()) + 1
         # The first command is repeated in other attributes.
-        if some and size + more > LONGEST_TEXT - 3 * _LONGEST_COMMAND:
-            yield some
-            some, size = [], 0
-        some.append(item)
-        size += more
-    yield some
+        if batch and size + item_size > LONGEST_TEXT - 3 * _LONGEST_COMMAND:
+            yield batch
+            batch, size = [], 0
+        batch.append(item)
+        size += item_size
+    yield batch
 
 
 def _ran(group: _Group, ran: list[tuple[Entry, str]]) -> dict[str, Any]:
-    """Return OCSF's Process Activity for the first command, with all of them in ``unmapped``."""
-    first, made = (event(ran[at][0], 1007, 1, 2 if group.refusal else 1) for at in (0, -1))
+    """Return an OCSF Process Activity event for the first command, with all commands in
+    ``unmapped``.
+    """
+    first, sudo_event = (event(ran[at][0], 1007, 1, 2 if group.refusal else 1) for at in (0, -1))
     more = f" and {len(ran) - 1} more" if len(ran) > 1 else ""
-    what = f"ran {ran[0][1][:100]}{more}"
+    summary = f"ran {ran[0][1][:100]}{more}"
     process = {"name": "sudo", "pid": number(ran[0][0], "_PID", 0), "cmd_line": ran[0][1]}
-    made["unmapped"]["commands"] = [command for _, command in ran]
+    sudo_event["unmapped"]["commands"] = [command for _, command in ran]
     if group.run:
-        made["unmapped"].update(operator=group.run[0], deploy=group.run[1])
-        what = f"{group.run[1]}: {what}"
+        sudo_event["unmapped"].update(operator=group.run[0], deploy=group.run[1])
+        summary = f"{group.run[1]}: {summary}"
     if group.target:
         process["user"] = {"name": group.target}
-        what += f" as {group.target}"
+        summary += f" as {group.target}"
     if group.doubt:
-        made["unmapped"]["doubt"] = group.doubt
-        what += f" ({group.doubt})"
-    made["actor"] = {"user": {"name": group.who}, "session": {"uid": group.session}}
-    made["process"] = process
-    made["message"] = f"{group.refusal}: {what}" if group.refusal else what
+        sudo_event["unmapped"]["doubt"] = group.doubt
+        summary += f" ({group.doubt})"
+    sudo_event["actor"] = {"user": {"name": group.who}, "session": {"uid": group.session}}
+    sudo_event["process"] = process
+    sudo_event["message"] = f"{group.refusal}: {summary}" if group.refusal else summary
     if len(ran) > 1:
-        made.update(count=len(ran), start_time=first["time"], end_time=made["time"])
-    return made
+        sudo_event.update(count=len(ran), start_time=first["time"], end_time=sudo_event["time"])
+    return sudo_event

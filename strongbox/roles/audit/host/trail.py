@@ -1,7 +1,7 @@
-"""The files of audit records in a folder: which of them have arrived, and what is kept.
+"""Manages the files of an audit log folder: delivery offsets, compression and retention.
 
-``audit-TIME.jsonl`` are appended to, and the newest alone; closed ones that have arrived become
-``audit-TIME.jsonl.gz``.
+Only the newest ``audit-TIME.jsonl`` is appended to. Closed files that have been delivered are
+compressed to ``audit-TIME.jsonl.gz``.
 """
 
 from __future__ import annotations
@@ -19,7 +19,7 @@ from pathlib import Path
 from typing import Any
 
 Position = tuple[str, int]
-#: A folder, a file's name there, and the place behind a line of it.
+#: A log folder, the name of a file in it, and the byte offset after a line.
 Place = tuple[str, str, int]
 Places = dict[str, Position]
 
@@ -34,7 +34,9 @@ def name_at(seconds: float) -> str:
 
 
 def read_places(file: Path) -> Places:
-    """Up to which all has arrived, by folder; none when nothing ever has."""
+    """Return the file and offset up to which each log folder is delivered; empty if none is
+    recorded.
+    """
     with suppress(OSError, ValueError, KeyError):
         found = json.loads(file.read_bytes())["arrived"]
         return {folder: (str(name), int(at)) for folder, (name, at) in found.items()}
@@ -42,41 +44,44 @@ def read_places(file: Path) -> Places:
 
 
 def names(folder: str) -> list[str]:
-    """Of files that are not compressed, the oldest first."""
+    """Return the names of a folder's uncompressed log files, the oldest first."""
     with suppress(FileNotFoundError):
         return sorted(path.name for path in Path(folder).iterdir() if _OPEN.fullmatch(path.name))
     return []
 
 
 def unsent(folder: str, after: Position | None, most: int) -> list[tuple[Place, bytes]]:
-    """Whole lines after that one, with the place behind each."""
-    found: list[tuple[Place, bytes]] = []
+    """Return up to *most* complete log lines after the position *after*, each with its
+    end offset.
+    """
+    pending: list[tuple[Place, bytes]] = []
     first, start = after or ("", 0)
     for name in names(folder):
         if name < first:
             continue
         path = Path(folder, name)
-        # After a crash a file may be shorter, and all that it still has was sent.
-        at = min(start, path.stat().st_size) if name == first else 0
+        # A crash may have truncated the file; then all of its remaining lines were sent.
+        offset = min(start, path.stat().st_size) if name == first else 0
         with path.open("rb") as file:
-            file.seek(at)
+            file.seek(offset)
             for line in file:
-                if len(found) == most:
-                    return found
+                if len(pending) == most:
+                    return pending
                 if not line.endswith(b"\n"):
                     break  # still being written, or left by a crash
-                at += len(line)
-                found.append(((folder, name, at), line[:-1]))
-    return found
+                offset += len(line)
+                pending.append(((folder, name, offset), line[:-1]))
+    return pending
 
 
 def begun(name: str) -> int:
-    """In seconds since 1970."""
+    """Return the time in a log file's name, in seconds since 1970."""
     return calendar.timegm(time.strptime(name[6:22], "%Y%m%dT%H%M%SZ"))
 
 
 def tidy(config: Mapping[str, Any], folder: str, part: int, gib: float) -> None:
-    """Compress closed files, and delete those that are too old or leave no space. See `room`.
+    """Compress closed log files, and delete those that are too old or exceed the size limit
+    (`room`).
 
     1. Delete the files that are past the retention period.
     2. Compress the files that the SIEM has. Without a SIEM, wait a day for other log shippers,
@@ -86,35 +91,35 @@ def tidy(config: Mapping[str, Any], folder: str, part: int, gib: float) -> None:
        displace more than that.
     """
     limit, yesterday = room(folder, gib, part), time.time() - _DAY_S
-    there = _files_in(folder)
+    stats = _files_in(folder)
     # The writer continues the chain from the last line, so that file stays as it is.
-    closed = [name for name in names(folder) if name in there]
-    while closed and not there[closed.pop()].st_size:
+    closed = [name for name in names(folder) if name in stats]
+    while closed and not stats[closed.pop()].st_size:
         pass
     if config["receiver"]:
         arrived, _ = read_places(Path(config["places"])).get(folder, ("", 0))
         closed = [name for name in closed if name < arrived]
-    elif sum(found.st_size for found in there.values()) <= _FULL * limit:
-        closed = [name for name in closed if there[name].st_mtime < yesterday]
+    elif sum(stat.st_size for stat in stats.values()) <= _FULL * limit:
+        closed = [name for name in closed if stats[name].st_mtime < yesterday]
     # Days that have events are counted, so a clock that jumps ahead deletes nothing.
-    days = sorted({found.st_mtime // _DAY_S for found in there.values()})
+    days = sorted({stat.st_mtime // _DAY_S for stat in stats.values()})
     oldest = min(days[-config["keep"]["days"] - 1 :], default=0)
-    for name in sorted(there):
-        if there[name].st_mtime // _DAY_S < oldest and (name in closed or name.endswith(".gz")):
+    for name in sorted(stats):
+        if stats[name].st_mtime // _DAY_S < oldest and (name in closed or name.endswith(".gz")):
             Path(folder, name).unlink(missing_ok=True)
     try:
         for name in closed:
             if Path(folder, name).exists():
                 _compress(Path(folder, name))
     finally:  # also if the volume is too full to compress
-        there = _files_in(folder)
-        recent = [] if config["receiver"] else [n for n in there if there[n].st_mtime >= yesterday]
-        taken = sum(there[name].st_size for name in there if name not in recent)
-        taken += min(sum(there[name].st_size for name in recent), int(limit * _DAILY_SHARE))
-        for name in sorted(name for name in there if name in closed or name.endswith(".gz")):
-            if taken <= _FULL * limit or name in recent:
+        stats = _files_in(folder)
+        recent = [] if config["receiver"] else [n for n in stats if stats[n].st_mtime >= yesterday]
+        used_bytes = sum(stats[name].st_size for name in stats if name not in recent)
+        used_bytes += min(sum(stats[name].st_size for name in recent), int(limit * _DAILY_SHARE))
+        for name in sorted(name for name in stats if name in closed or name.endswith(".gz")):
+            if used_bytes <= _FULL * limit or name in recent:
                 break
-            taken -= there[name].st_size
+            used_bytes -= stats[name].st_size
             Path(folder, name).unlink()
 
 
@@ -123,29 +128,32 @@ def _files_in(folder: str) -> dict[str, os.stat_result]:
 
 
 def _compress(path: Path) -> None:
-    new, whole = Path(f"{path}.new"), Path(f"{path}.gz")
+    temporary, compressed = Path(f"{path}.new"), Path(f"{path}.gz")
     try:
-        with path.open("rb") as file, new.open("wb") as raw:
+        with path.open("rb") as file, temporary.open("wb") as raw:
             with gzip.GzipFile(fileobj=raw, mode="wb", filename="", mtime=0) as packed:
                 shutil.copyfileobj(file, packed)
             raw.flush()
             os.fsync(raw.fileno())
-        shutil.copystat(path, new)  # a search goes by its time
-        new.replace(whole)
+        shutil.copystat(path, temporary)  # searches select files by modification time
+        temporary.replace(compressed)
         path.unlink()
     finally:
-        new.unlink(missing_ok=True)
+        temporary.unlink(missing_ok=True)
 
 
 def written(line: bytes) -> float:
+    """Return the time of the event in a log line, in seconds since 1970; 0 if the line is
+    invalid.
+    """
     try:
         return float(json.loads(line)["time"]) / 1000
-    except (ValueError, KeyError, TypeError):  # whoever checks the records finds it
+    except (ValueError, KeyError, TypeError):  # the hash chain check reports such a line
         return 0
 
 
 def last_line(folder: str) -> bytes:
-    """Of the newest file that has one, without its end."""
+    """Return the last complete line in a folder's uncompressed log files, without its newline."""
     for name in reversed(names(folder)):
         path = Path(folder, name)
         with path.open("rb") as file:
@@ -157,6 +165,8 @@ def last_line(folder: str) -> bytes:
 
 
 def room(folder: str, gib: float, part: int) -> float:
-    """Bytes that its records may take: that part of the volume at most."""
+    """Return a log's size limit in bytes: *gib*, but at most the volume's size divided by
+    *part*.
+    """
     found = os.statvfs(folder)
     return min(gib * (1 << 30), found.f_blocks * found.f_frsize / part)

@@ -22,7 +22,7 @@ _FILES_IN_LIMIT = 20
 
 
 class Chain:
-    """Writes events, each with the SHA-256 of the one before.
+    """Appends events to the host's audit log, each with the SHA-256 of the one before.
 
     :ivar cursor: the journal entry up to which everything is written.
     """
@@ -40,14 +40,15 @@ class Chain:
             self.cursor = str(found["unmapped"]["cursor"])
 
     def add(self, records: Sequence[dict[str, Any]], cursor: str) -> None:
-        """
-        :raises OSError: when there is no space; then none of them was written.
+        """Append events to the log, each marked with the journal *cursor*.
+
+        :raises OSError: if there is no space; then none of the events was written.
         """
         previous, lines = self.previous, []
-        for sequence, made in enumerate(records, self.sequence + 1):
-            whole = self._complete(made, sequence)
-            whole["unmapped"].update(previous=previous, cursor=cursor)
-            line = json.dumps(whole, ensure_ascii=False, separators=(",", ":"), sort_keys=True)
+        for sequence, event in enumerate(records, self.sequence + 1):
+            complete = self._complete(event, sequence)
+            complete["unmapped"].update(previous=previous, cursor=cursor)
+            line = json.dumps(complete, ensure_ascii=False, separators=(",", ":"), sort_keys=True)
             data = line.encode(errors="replace")
             previous = hashlib.sha256(data).hexdigest()
             lines.append(data + b"\n")
@@ -56,7 +57,9 @@ class Chain:
         self.sequence += len(records)
 
     def _complete(self, made: dict[str, Any], sequence: int) -> dict[str, Any]:
-        """Add the metadata, and the host's name where the event's OCSF class has a place for it."""
+        """Return the event with its metadata, and the host's name in the attribute that its OCSF
+        class has.
+        """
         metadata = {
             "version": "1.1.0",
             "product": {"name": "kafka-strongbox", "vendor_name": "kafka-strongbox"},
@@ -64,20 +67,20 @@ class Chain:
             "uid": f"{self.run}-{sequence}",
             "sequence": sequence,
         }
-        whole = {**made, "metadata": metadata, "unmapped": {**made.get("unmapped", {})}}
+        event = {**made, "metadata": metadata, "unmapped": {**made.get("unmapped", {})}}
         kind, device = made.get("class_uid"), {"hostname": self.host, "type_id": 1}
         if kind:
-            whole["device"], metadata["profiles"] = device, ["host"]
+            event["device"], metadata["profiles"] = device, ["host"]
         else:
-            whole["unmapped"]["device"] = device
+            event["unmapped"]["device"] = device
         if kind == 3002:
-            whole["dst_endpoint"] = {"hostname": self.host, "svc_name": "host"}
-        return whole
+            event["dst_endpoint"] = {"hostname": self.host, "svc_name": "host"}
+        return event
 
     def _write(self, data: bytes) -> None:
         now, limit = time.monotonic(), room(self.folder, self.gib, HOST_PART)
-        taken = sum(path.stat().st_size for path in Path(self.folder).glob("audit-*"))
-        if taken + len(data) > limit:
+        used_bytes = sum(path.stat().st_size for path in Path(self.folder).glob("audit-*"))
+        if used_bytes + len(data) > limit:
             raise OSError(
                 "the log has reached its size limit: raise audit_keep_gib, or enlarge the volume"
             )

@@ -1,0 +1,1 @@
+"""Code of the connectors role that runs on Connect workers."""

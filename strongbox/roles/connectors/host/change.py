@@ -1,12 +1,12 @@
-"""Compares connectors with what is declared, and makes them so.
+"""Compares a Connect cluster's connectors with the declaration, and applies the differences.
 
 Runs on a worker, as root: ``python3 -I -c THIS QUESTION look|verify|compare|change HOLDER``, see
-`roles.common.programs`. What is declared comes on stdin.
+`roles.common.programs`. The desired state comes on stdin.
 
-``look`` and ``verify`` print what there is, and what is not as it should be. ``compare`` prints
-what would change, and has each connector judge its settings; nothing of them is kept. ``change``
-succeeds once all of them run. Each time Connect is asked what there is, so a run that was killed
-leaves nothing to know.
+``look`` prints the connectors' status, and ``verify`` their drift and plaintext secrets.
+``compare`` prints the pending changes and has each plugin validate its configuration, which Connect
+does not store. ``change`` succeeds once all connectors run. Every attempt reads the state from
+Connect again, so a killed run needs no cleanup.
 """
 
 from __future__ import annotations
@@ -47,8 +47,8 @@ from strongbox.roles.connectors.plan import (
 )
 
 _STARTS_S, _PAUSE_S = 180.0, 0.5
-# A connector that takes over other settings still looks as before for a moment, and one that is
-# restarted as failed.
+# Connect's status lags: a reconfigured connector briefly shows its old state, and a restarted one
+# still shows as failed.
 _STEADY_S, _FAILS_S = 4.0, 10.0
 _ALL = "/connectors?expand=info&expand=status"
 
@@ -56,31 +56,32 @@ _ALL = "/connectors?expand=info&expand=status"
 def judged(
     rest: Rest, name: str, config: Mapping[str, str], secrets: Mapping[str, str]
 ) -> list[str]:
-    """What the connector itself says against its settings, a line each.
+    """Have the connector's plugin validate a configuration; return a line for each error.
 
-    :param secrets: by setting. They may lie nowhere yet, so the worker is told them, and only it.
+    :param secrets: by property. Their files may not exist yet, so the values are sent, to the
+        worker only.
     """
-    kind = config["connector.class"]
+    class_name = config["connector.class"]
     body = {**config, **secrets, "name": name}
     try:
-        answer = rest("PUT", f"/connector-plugins/{kind}/config/validate", body)
+        response = rest("PUT", f"/connector-plugins/{class_name}/config/validate", body)
     except Refused as refused:
         if refused.status == 404 or "Failed to find any class" in str(refused):
             offered = sorted(item["class"] for item in rest("GET", "/connector-plugins"))
             return [
-                f"{name}: no worker has the class {kind} (available: "
+                f"{name}: no worker has the class {class_name} (available: "
                 f"{', '.join(offered) or 'none'}): declare its plugin in connect_plugins, and run "
                 "deploys/site.py"
             ]
         return [f"{name}: {without_embedded(str(refused))}"]
     lines = []
-    for item in answer["configs"]:
+    for item in response["configs"]:
         # Either is null for a property that the plugin only defines, or only validates.
-        value, of = item.get("value") or {}, item.get("definition") or {}
-        key = value.get("name") or of.get("name", "")
+        value, definition = item.get("value") or {}, item.get("definition") or {}
+        key = value.get("name") or definition.get("name", "")
         errors = filter(None, value.get("errors") or ())
         lines += [f"{name}: {without_embedded(error)}" for error in errors]
-        is_password = of.get("type") == "PASSWORD" and key not in secrets
+        is_password = definition.get("type") == "PASSWORD" and key not in secrets
         if is_password and config.get(key) and not names_secret_file(config[key]):
             lines.append(f"{name}: {key} is a secret: name its file or command in 'secrets'")
     return list(dict.fromkeys(lines))
@@ -92,14 +93,19 @@ def compare(
     secrets: Mapping[str, Mapping[str, str]],
     unjudged: Collection[str] = (),
 ) -> dict[str, Any]:
-    found = seen(rest("GET", _ALL))
-    steps = plan(found, wanted)
+    """Return the pending changes, the validation errors, and the undeclared, paused and unchanged
+    connectors.
+
+    :param unjudged: connectors whose configuration is not validated.
+    """
+    observed = seen(rest("GET", _ALL))
+    steps = plan(observed, wanted)
     changed = [name for does, name in steps if does in ("set", "create")]
-    late = unfinished(rest, steps, found, wanted)
+    not_running = unfinished(rest, steps, observed, wanted)
     return {
         "changes": [
-            *told(steps, found, wanted),
-            *(f"wait for {name}: the connector or a task is not running" for name in late),
+            *told(steps, observed, wanted),
+            *(f"wait for {name}: the connector or a task is not running" for name in not_running),
         ],
         "refused": [
             line
@@ -107,11 +113,11 @@ def compare(
             if name not in unjudged
             for line in judged(rest, name, wanted.connectors[name], secrets.get(name, {}))
         ],
-        "others": [] if wanted.complete else undeclared(found, wanted),
+        "others": [] if wanted.complete else undeclared(observed, wanted),
         "rest": sorted(
             name
             for name in wanted.connectors
-            if _rests(found.get(name)) and Step("place", name) not in steps
+            if _rests(observed.get(name)) and Step("place", name) not in steps
         ),
         "kept": len(wanted.connectors) - len(changed),
     }
@@ -122,6 +128,7 @@ def _rests(item: Seen | None) -> bool:
 
 
 def take(rest: Rest, step: Step, wanted: Wanted) -> None:
+    """Carry out one planned step through the REST API. Exit if Connect rejects it."""
     path = path_of(step.name)
     try:
         if step.does == "set":
@@ -137,38 +144,42 @@ def take(rest: Rest, step: Step, wanted: Wanted) -> None:
         else:
             rest("DELETE", path)
     except Refused as refused:
-        # What is not there any more somebody else has deleted. What was just made is listed only
-        # once it has a state, so it may be made twice.
+        # A connector that is gone was deleted by someone else. A new one is listed only once it has
+        # a status, so it may be created twice.
         is_gone = step.does in ("restart", "delete") and refused.status == 404
         if not (is_gone or refused.exists):
             sys.exit(f"{step.name}: {without_embedded(str(refused))}")
 
 
 def change(rest: Rest, wanted: Wanted, holder: str = "") -> None:
-    """What has failed is restarted once; when it fails again, its reason ends this."""
-    once: dict[Step, float] = {}  # when; what it changes shows a moment later
-    ends, quiet = time.monotonic() + _STARTS_S, 0.0
+    """Apply steps until all connectors are as declared and running.
+
+    A failed connector is restarted once. If it fails again, exit with its error.
+    """
+    # steps that are not repeated, as their effect shows with a delay
+    applied_at: dict[Step, float] = {}
+    deadline, steady_at = time.monotonic() + _STARTS_S, 0.0
     while True:
-        found = seen(rest("GET", _ALL))
-        steps = plan(found, wanted)
+        observed = seen(rest("GET", _ALL))
+        steps = plan(observed, wanted)
         now = time.monotonic()
         if failed := [step for step in steps if step.does == "restart"
-                      and now - once.get(step, now) > _FAILS_S]:  # fmt: skip
-            sys.exit("\n".join(told(failed, found, wanted)))
-        due = [step for step in steps if step not in once]
+                      and now - applied_at.get(step, now) > _FAILS_S]:  # fmt: skip
+            sys.exit("\n".join(told(failed, observed, wanted)))
+        due = [step for step in steps if step not in applied_at]
         for step in due:
             if not Path("/proc", holder).exists():
                 sys.exit("aborted: the run that started this change has ended")
             take(rest, step, wanted)
             if step.does in ("restart", "place"):
-                once[step] = time.monotonic()
-            ends = time.monotonic() + _STARTS_S
-        late = waiting(found, wanted, rest.living())
+                applied_at[step] = time.monotonic()
+            deadline = time.monotonic() + _STARTS_S
+        late = waiting(observed, wanted, rest.living())
         if steps or late:
-            quiet = time.monotonic() + (_STEADY_S if due or quiet else 0)
-        elif time.monotonic() >= quiet:
+            steady_at = time.monotonic() + (_STEADY_S if due or steady_at else 0)
+        elif time.monotonic() >= steady_at:
             return
-        if time.monotonic() > ends:
+        if time.monotonic() > deadline:
             sys.exit(
                 f"{', '.join(late)}: the connector or a task is not running after {_STARTS_S:.0f} "
                 "seconds: `strongbox connectors -i INVENTORY` shows its state"
@@ -185,49 +196,57 @@ def waiting(found: Mapping[str, Seen], wanted: Wanted, workers: Collection[str])
 def unfinished(
     rest: Rest, steps: Collection[Step], found: Mapping[str, Seen], wanted: Wanted
 ) -> list[str]:
-    """Connectors that are as declared, and do not run yet: somebody ended the run that waited."""
+    """Return the connectors that need no change but are not running, as after an
+    interrupted run.
+    """
     named = {step.name for step in steps}
     return [name for name in waiting(found, wanted, rest.living()) if name not in named]
 
 
 def deviations(rest: Rest, wanted: Wanted) -> list[str]:
-    """What is not as declared, a line each; the numbers of secrets do not count.
+    """Return a line for each difference from the declaration, ignoring the version numbers of
+    secrets.
 
-    It goes into reports, so it quotes no value and no error, which may hold a secret or a message.
+    The lines go into reports, so they quote no value or error, which could hold a secret or a
+    record.
     """
-    found = {
+    observed = {
         name: Seen(without_numbers(item.config), item.parts)
         for name, item in seen(rest("GET", _ALL)).items()
     }
     configs = {name: without_numbers(config) for name, config in wanted.connectors.items()}
     strict = Wanted(configs, complete=True)
-    steps = plan(found, strict)
-    late = unfinished(rest, steps, found, strict)
+    steps = plan(observed, strict)
+    not_running = unfinished(rest, steps, observed, strict)
     failed = [step for step in steps if step.does == "restart"]
-    differ = [step for step in steps if step.does == "set" and step.name in found]
+    differ = [step for step in steps if step.does == "set" and step.name in observed]
     others = [step for step in steps if step not in (*failed, *differ)]
     return [
         *(f"{line}: not declared" if line.startswith("- connector") else line
-          for line in told(others, found, strict)),
+          for line in told(others, observed, strict)),
         *(line for _, name in differ
-          for line in changed_keys(name, found[name].config, configs[name])),
+          for line in changed_keys(name, observed[name].config, configs[name])),
         *(f"{name}: {part} failed: `strongbox connectors -i INVENTORY` says why"
-          for _, name in failed for part in found[name].failed),
-        *(f"{name}: the connector or a task is not running" for name in late),
-        *(f"{name}: is paused or stopped" for name in configs if _rests(found.get(name))),
+          for _, name in failed for part in observed[name].failed),
+        *(f"{name}: the connector or a task is not running" for name in not_running),
+        *(f"{name}: is paused or stopped" for name in configs if _rests(observed.get(name))),
     ]  # fmt: skip
 
 
 def in_clear(rest: Rest, kept: Collection[str]) -> list[str]:
-    """Settings that hold a secret: whoever reads the workers' topic has it.
+    """Return a line for each connector or task property that holds a secret in plain text.
 
-    :param kept: secrets of connectors.
+    Anyone who can read the workers' config topic can read such a secret.
+
+    :param kept: the values of the connectors' secrets on this worker.
     """
     lines = []
     for name, item in sorted(seen(rest("GET", _ALL)).items()):
         kind = quote(item.config["connector.class"], safe="")
-        told = rest("GET", f"/connector-plugins/{kind}/config")
-        passwords = {of["name"] for of in told if of["type"] == "PASSWORD"}
+        definitions = rest("GET", f"/connector-plugins/{kind}/config")
+        passwords = {
+            definition["name"] for definition in definitions if definition["type"] == "PASSWORD"
+        }
         lines += [
             f"{name}: {key} contains a plaintext secret: name its file or command in 'secrets'"
             for key, value in sorted(item.config.items())
@@ -260,7 +279,9 @@ def _has_any(value: str, secrets: Collection[str]) -> bool:
 
 
 def told_of(found: Mapping[str, Seen], living: Collection[str]) -> list[dict[str, Any]]:
-    """For people: each connector with its parts, and why one fails."""
+    """Return each connector's class, state, task count, workers and failure reasons, for
+    display.
+    """
     return [
         {
             "name": name,
@@ -276,12 +297,14 @@ def told_of(found: Mapping[str, Seen], living: Collection[str]) -> list[dict[str
 
 
 def command(rest: Rest, step: str, names: Collection[str]) -> dict[str, str]:
-    """Pauses, resumes or restarts connectors; or says why none."""
-    found = seen(rest("GET", _ALL))
-    if unknown := sorted({*names} - found.keys()):
-        there = ", ".join(found) or "none"
+    """Pause, resume or restart the named connectors. If any is unknown, change none and return
+    ``refused``.
+    """
+    observed = seen(rest("GET", _ALL))
+    if unknown := sorted({*names} - observed.keys()):
+        listed = ", ".join(observed) or "none"
         return {
-            "refused": f"there is no connector {', '.join(unknown)} (existing connectors: {there})"
+            "refused": f"there is no connector {', '.join(unknown)} (existing connectors: {listed})"
         }
     for name in names:
         path = path_of(name)
@@ -293,25 +316,27 @@ def command(rest: Rest, step: str, names: Collection[str]) -> dict[str, str]:
 
 
 def main(question: Question, step: str, holder: str = "") -> None:
-    said = json.loads(sys.stdin.read() or "{}")
-    secrets = said.get("secrets", {})
-    hidden = [
+    request = json.loads(sys.stdin.read() or "{}")
+    secrets = request.get("secrets", {})
+    secret_values = [
         *(text for item in secrets.values() for text in item.values()),
         *kept_secrets(question.secrets),
     ]
-    wanted = Wanted(said.get("connectors", {}), said.get("complete", False), said.get("places", {}))
+    wanted = Wanted(
+        request.get("connectors", {}), request.get("complete", False), request.get("places", {})
+    )
     try:
         rest = Rest(question)
         if step == "compare":
-            answer: object = compare(rest, wanted, secrets, said.get("unjudged", ()))
+            answer: object = compare(rest, wanted, secrets, request.get("unjudged", ()))
         elif step == "look":
-            found = seen(rest("GET", _ALL))
-            answer = {"connectors": told_of(found, rest.living())}
+            observed = seen(rest("GET", _ALL))
+            answer = {"connectors": told_of(observed, rest.living())}
         elif step == "verify":
-            found = seen(rest("GET", _ALL))
+            observed = seen(rest("GET", _ALL))
             answer = {
-                "connectors": len(found),
-                "properties": sum(len(item.config) for item in found.values()),
+                "connectors": len(observed),
+                "properties": sum(len(item.config) for item in observed.values()),
                 "deviations": deviations(rest, wanted),
                 "clear": in_clear(rest, kept_secrets(question.secrets)),
             }
@@ -319,14 +344,14 @@ def main(question: Question, step: str, holder: str = "") -> None:
             change(rest, wanted, holder)
             return
         else:
-            answer = command(rest, step, said["names"])
+            answer = command(rest, step, request["names"])
     except (OSError, Refused) as error:
         if step == "change":
-            sys.exit(masked(f"connectors are not as declared yet: {error}", hidden))
+            sys.exit(masked(f"connectors are not as declared yet: {error}", secret_values))
         answer = {"problem": f"Kafka Connect: {error}"}
     except SystemExit as problem:
-        sys.exit(masked(str(problem), hidden))
-    print(printable(answer, hidden))
+        sys.exit(masked(str(problem), secret_values))
+    print(printable(answer, secret_values))
 
 
 if __name__ == "__main__":

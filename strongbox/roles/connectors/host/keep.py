@@ -1,11 +1,12 @@
-"""Keeps connectors' secrets on a worker, for `roles.connectors.host.change` and the worker itself.
+"""Stores connectors' secrets as files on a worker, for the worker and
+`roles.connectors.host.change`.
 
 Runs on each worker, as root: ``python3 -I -c THIS look|held|write|old|clean FOLDER GROUP``, see
-`roles.common.programs`. Secrets come on stdin, as ``{CONNECTOR: {FILE: TEXT}}``; bytes that are
-not UTF-8 are lone surrogates in TEXT.
+`roles.common.programs`. Secrets come on stdin, as ``{CONNECTOR: {FILE: TEXT}}``; bytes that are not
+UTF-8 are lone surrogates in TEXT.
 
-They lie in ``FOLDER/CONNECTOR/NUMBER/FILE``. What is there never changes: others get a new number,
-so a connector, which names it, restarts for them by itself.
+They are stored in ``FOLDER/CONNECTOR/NUMBER/FILE`` and never modified. Changed secrets get a new
+version number, which changes the connector's configuration and so restarts it.
 """
 
 from __future__ import annotations
@@ -23,7 +24,9 @@ Files = Mapping[str, str]
 
 
 def there(folder: Path) -> dict[int, dict[str, str]]:
-    """What a connector's folder has, by number; what a killed run left half is not counted."""
+    """Return the files in a connector's secrets folder, by version number. Incomplete versions are
+    skipped.
+    """
     if not folder.exists():
         return {}
     return {
@@ -36,87 +39,102 @@ def there(folder: Path) -> dict[int, dict[str, str]]:
 
 
 def look(folder: Path, wanted: Mapping[str, Files]) -> dict[str, Any]:
-    """For each connector the numbers that there are, and those under which the same secrets lie."""
-    found = {}
+    """Return each connector's stored version numbers (``all``), and those with the desired files
+    (``same``).
+    """
+    result = {}
     for name, files in wanted.items():
-        kept = there(folder / name)
-        found[name] = {
-            "all": sorted(kept),
-            "same": sorted(number for number, item in kept.items() if item == files),
+        versions = there(folder / name)
+        result[name] = {
+            "all": sorted(versions),
+            "same": sorted(number for number, item in versions.items() if item == files),
         }
-    return found
+    return result
 
 
 def write(
     folder: Path, group: int, numbers: Mapping[str, int], wanted: Mapping[str, Files]
 ) -> None:
-    """Each appears by one rename, with its owner and mode."""
+    """Write each connector's secrets under its version number, atomically and with the final
+    permissions.
+    """
     for name, files in wanted.items():
-        own, number = folder / name, numbers[name]
-        kept = there(own)
-        if kept.get(number) == files:
+        parent, number = folder / name, numbers[name]
+        versions = there(parent)
+        if versions.get(number) == files:
             continue
-        if number in kept:
+        if number in versions:
             sys.exit(
-                f"{own}/{number} was written with different secrets in the meantime: run again"
+                f"{parent}/{number} was written with different secrets in the meantime: run again"
             )
-        new = own / f".{number}"
+        new = parent / f".{number}"
         shutil.rmtree(new, ignore_errors=True)
-        for made in (own, new):
-            made.mkdir(mode=0o700, exist_ok=True)
-            os.chown(made, 0, group)
+        for directory in (parent, new):
+            directory.mkdir(mode=0o700, exist_ok=True)
+            os.chown(directory, 0, group)
         for file, text in files.items():
             descriptor = os.open(new / file, os.O_WRONLY | os.O_CREAT | os.O_EXCL, 0o600)
-            with os.fdopen(descriptor, "wb") as to:
+            with os.fdopen(descriptor, "wb") as stream:
                 os.fchown(descriptor, 0, group)
                 os.fchmod(descriptor, 0o640)
-                to.write(text.encode(errors="surrogateescape"))
-                to.flush()
+                stream.write(text.encode(errors="surrogateescape"))
+                stream.flush()
                 os.fsync(descriptor)
-        for made in (new, own):
-            made.chmod(0o750)
-        new.rename(own / str(number))
+        for directory in (new, parent):
+            directory.chmod(0o750)
+        new.rename(parent / str(number))
 
 
 def old(folder: Path, numbers: Mapping[str, int], stay: Sequence[str]) -> list[Path]:
-    """What no connector names any more.
+    """Return the secrets folders that no connector refers to any more.
 
-    :param stay: connectors that nobody declared, and that there are.
+    :param numbers: the version in use, by declared connector.
+    :param stay: existing connectors that are not declared; their secrets are kept.
     """
-    found = []
-    for own in sorted(folder.iterdir()) if folder.exists() else ():
-        if own.name in numbers:
-            found += [item for item in own.iterdir() if item.name != str(numbers[own.name])]
-        elif own.name not in stay:
-            found.append(own)
-    return found
+    unused = []
+    for connector_folder in sorted(folder.iterdir()) if folder.exists() else ():
+        if connector_folder.name in numbers:
+            unused += [
+                item
+                for item in connector_folder.iterdir()
+                if item.name != str(numbers[connector_folder.name])
+            ]
+        elif connector_folder.name not in stay:
+            unused.append(connector_folder)
+    return unused
 
 
 def held(folder: Path, names: Sequence[str], file: str) -> dict[str, str]:
-    """The newest of that file that each of the connectors has."""
-    kept = {name: there(folder / name) for name in names}
-    newest = {name: item[max(item)] for name, item in kept.items() if item}
+    """Return the content of *file* in the newest secrets version of each named connector that has
+    it.
+    """
+    versions = {name: there(folder / name) for name in names}
+    newest = {name: item[max(item)] for name, item in versions.items() if item}
     return {name: files[file] for name, files in newest.items() if file in files}
 
 
 def main(step: str, folder: str, group: str) -> None:
-    asked = json.loads(sys.stdin.read())
-    at = Path(folder)
-    if not at.is_dir():
+    request = json.loads(sys.stdin.read())
+    root = Path(folder)
+    if not root.is_dir():
         sys.exit(
-            f"{at} does not exist: run deploys/unlock.py if the volumes are locked, or "
+            f"{root} does not exist: run deploys/unlock.py if the volumes are locked, or "
             "deploys/site.py to create it"
         )
     if step == "look":
-        print(json.dumps(look(at, asked["files"])))
+        print(json.dumps(look(root, request["files"])))
     elif step == "write":
-        write(at, grp.getgrnam(group).gr_gid, asked["numbers"], asked["files"])
+        write(root, grp.getgrnam(group).gr_gid, request["numbers"], request["files"])
     elif step == "held":
-        print(json.dumps(held(at, asked["names"], asked["file"])))
+        print(json.dumps(held(root, request["names"], request["file"])))
     elif step == "old":
-        print(json.dumps({"old": [str(item) for item in old(at, asked["numbers"], asked["stay"])]}))
+        print(
+            json.dumps(
+                {"old": [str(item) for item in old(root, request["numbers"], request["stay"])]}
+            )
+        )
     else:
-        for item in old(at, asked["numbers"], asked["stay"]):
+        for item in old(root, request["numbers"], request["stay"]):
             shutil.rmtree(item)
 
 

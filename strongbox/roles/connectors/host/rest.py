@@ -1,4 +1,6 @@
-"""Asks workers of Kafka Connect, on one of their hosts, as the worker there."""
+"""A client for the Kafka Connect REST API. Runs on a worker's host, with that worker's
+certificate.
+"""
 
 from __future__ import annotations
 
@@ -13,17 +15,19 @@ from urllib.parse import quote
 
 from strongbox.roles.connect.host.caller import Caller, message_in
 
-# Workers agree anew after each change, and until then they refuse, or forward in vain.
+# Retriable statuses: workers rebalance after each change, and meanwhile reject requests or fail to
+# forward them.
 _PASSING = (409, 503, 504)
 _ANSWERS_S, _LIVES_S, _AGREE_S, _PAUSE_S = 100.0, 10.0, 180.0, 0.5
 
 
 class Question(NamedTuple):
-    """
-    :param at: ``host:port`` of the REST port of the worker here.
-    :param workers: those of all.
-    :param store: of the worker's certificate for that port, without the ending.
-    :param secrets: folder of connectors' secrets.
+    """The addresses and paths with which a program on a worker reaches the Connect REST API.
+
+    :param at: ``host:port`` of the local worker's REST listener.
+    :param workers: ``host:port`` of every worker's REST listener.
+    :param store: the path, without extension, of the worker's keystore for that listener.
+    :param secrets: the folder of the connectors' secrets.
     """
 
     at: str
@@ -33,7 +37,7 @@ class Question(NamedTuple):
 
 
 class Refused(Exception):
-    """What Connect does not do, with its own reason."""
+    """An error response of the Connect REST API. ``passes`` is true if a retry may succeed."""
 
     def __init__(self, status: int, why: str) -> None:
         super().__init__(why)
@@ -44,6 +48,8 @@ class Refused(Exception):
 
 
 class Rest:
+    """Sends requests to the Connect REST API, with retries and failover to other workers."""
+
     def __init__(self, question: Question) -> None:
         self.question = question
         store = question.store
@@ -52,44 +58,51 @@ class Rest:
     def once(
         self, at: str, method: str, path: str, body: object = None, within_s: float = _ANSWERS_S
     ) -> Any:
-        """:raises OSError, Refused:"""
-        status, said = self._caller.request(at, method, path, within_s, body)
+        """Send one request to the worker *at*, without retries, and return the response body.
+
+        :raises OSError, Refused: if the worker cannot be reached, or responds with an error.
+        """
+        status, response = self._caller.request(at, method, path, within_s, body)
         if status >= 300:
-            why = said[:300] if isinstance(said, str) else message_in(said)
-            raise Refused(status, why or f"{method} {path} returned HTTP status {status}")
-        return said
+            message = response[:300] if isinstance(response, str) else message_in(response)
+            raise Refused(status, message or f"{method} {path} returned HTTP status {status}")
+        return response
 
     def __call__(self, method: str, path: str, body: object = None) -> Any:
-        """The same, for as long as workers need to agree on who does what. Each can answer for
-        all, so another one is asked when the one here is down."""
-        ends = time.monotonic() + _AGREE_S
+        """Send a request, and retry for as long as a rebalance may take.
+
+        Any worker can answer for the cluster, so the next one is tried if the local one is down.
+        """
+        deadline = time.monotonic() + _AGREE_S
         servers = cycle(dict.fromkeys([self.question.at, *self.question.workers]))
-        at = next(servers)
+        server = next(servers)
         while True:
             try:
-                return self.once(at, method, path, body)
+                return self.once(server, method, path, body)
             except (OSError, Refused) as error:
-                passes = error.passes if isinstance(error, Refused) else _unreached(error)
-                if not passes or time.monotonic() > ends:
+                is_retriable = error.passes if isinstance(error, Refused) else _unreached(error)
+                if not is_retriable or time.monotonic() > deadline:
                     raise
                 if isinstance(error, OSError):
-                    at = next(servers)
+                    server = next(servers)
             time.sleep(_PAUSE_S)
 
     def living(self) -> set[str]:
-        """Workers that answer, as Connect names them."""
-        found = set()
-        for at in self.question.workers:
+        """Return the workers that respond, as ``host:port``, which is also Connect's worker ID."""
+        reachable = set()
+        for worker in self.question.workers:
             try:
-                self.once(at, "GET", "/", within_s=_LIVES_S)
-                found.add(at)
+                self.once(worker, "GET", "/", within_s=_LIVES_S)
+                reachable.add(worker)
             except (OSError, Refused):
                 continue
-        return found
+        return reachable
 
 
 def _unreached(error: OSError) -> bool:
-    """Whether somebody may answer later."""
+    """Return whether a retry may help: true for any connection error except TLS and permission
+    errors.
+    """
     return not isinstance(error, (ssl.SSLError, PermissionError))
 
 
@@ -98,7 +111,9 @@ def path_of(name: str) -> str:
 
 
 def masked(text: str, secrets: Iterable[str]) -> str:
-    """Connectors tell of themselves what they like."""
+    """Replace each secret, and each of its lines, with asterisks: a connector's errors may quote
+    anything.
+    """
     for secret in sorted({*secrets}, key=len, reverse=True):
         for line in (secret, *secret.splitlines()):
             text = text.replace(line, "********") if len(line) > 3 else text
@@ -106,20 +121,22 @@ def masked(text: str, secrets: Iterable[str]) -> str:
 
 
 def printable(answer: object, secrets: Collection[str]) -> str:
-    """An answer in JSON. It is masked before, as JSON writes some characters in other ways."""
+    """Return *answer* as JSON with the secrets masked. Masking comes first, as JSON escapes some
+    characters.
+    """
 
-    def hidden(item: object) -> object:
+    def mask_item(item: object) -> object:
         if isinstance(item, dict):
-            return {name: hidden(value) for name, value in item.items()}
+            return {name: mask_item(value) for name, value in item.items()}
         if isinstance(item, list):
-            return [*map(hidden, item)]
+            return [*map(mask_item, item)]
         return masked(item, secrets) if isinstance(item, str) else item
 
-    return json.dumps(hidden(answer))
+    return json.dumps(mask_item(answer))
 
 
 def kept_secrets(folder: str) -> list[str]:
-    """Of all connectors, as they lie on this host."""
+    """Return the contents of all connectors' secret files on this host."""
     files = [file for file in Path(folder).glob("*/*/*") if file.is_file()]
     return [file.read_bytes().decode(errors="surrogateescape") for file in files]
 

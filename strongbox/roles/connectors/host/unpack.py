@@ -1,4 +1,4 @@
-"""Unpacks a plugin as its makers publish it: ``python3 -I -c THIS ARCHIVE FOLDER [jar]``.
+"""Unpacks a Connect plugin's jar, zip or tar file: ``python3 -I -c THIS ARCHIVE FOLDER [jar]``.
 
 See `roles.common.programs`. The operator's machine calls `layout` too, to refuse an archive before
 any host is changed.
@@ -19,9 +19,9 @@ _USE = "use a jar, or a zip or gzipped tar file of jars"
 
 
 def layout(archive: str, is_jar: bool = False) -> str:
-    """Return the archive's kind, by its content.
+    """Return a plugin archive's layout, by its content: `JAR`, `ZIP`, `TAR` or `TAR_OF_FOLDER`.
 
-    :param is_jar: it is named like a jar, which may have other jars in it.
+    :param is_jar: the file is named like a jar, which may have other jars in it.
     :raises ValueError: if it is of no known kind, or has no Java code.
     """
     try:
@@ -48,7 +48,7 @@ def unpack(archive: str, folder: str, is_jar: bool = False) -> None:
     if kind == JAR:
         shutil.copyfile(archive, Path(folder, "plugin.jar"))
     elif kind == ZIP:
-        # It keeps every name below the folder, and creates no links.
+        # zipfile keeps every entry below the folder, and creates no links.
         with zipfile.ZipFile(archive) as zipped:
             zipped.extractall(folder)
     else:
