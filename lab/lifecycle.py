@@ -18,7 +18,7 @@ from lab.network import run
 from lab.nspawn import Nspawn
 from lab.state import MOST_DATA_DISKS, Host, Lab, LabError, Plan, console_lines, plan_hosts
 from lab.uml import Uml
-from strongbox.roles.common import files
+from strongbox.operator_io import atomic_write
 from strongbox.running.lines import counted
 
 # A host that says nothing for so long while it boots hangs; how long it takes is the machine's.
@@ -176,7 +176,7 @@ def _secrets(lab: Lab, hosts: Sequence[Host]) -> None:
     public = {host: lab.host_key(host.name).with_suffix(".pub").read_text() for host in hosts}
     lab.known_hosts.write_text("".join(host.known_host(key) for host, key in public.items()))
     if not lab.passphrase.exists():
-        files.write(lab.passphrase, f"{secrets.token_urlsafe(32)}\n".encode())
+        atomic_write.write(lab.passphrase, f"{secrets.token_urlsafe(32)}\n".encode())
 
 
 def _wait_for_ssh(lab: Lab, drive: HostDriver, hosts: Sequence[Host], say: Say) -> None:

@@ -6,7 +6,7 @@ import os
 from pathlib import Path
 
 from lab.state import PREFIX_LENGTH, USER, Host, Lab
-from strongbox.roles.common import files
+from strongbox.operator_io import atomic_write
 
 
 def configure(lab: Lab, host: Host, root: Path, interface: str) -> None:
@@ -39,4 +39,4 @@ def names(lab: Lab, root: Path) -> None:
 
 def _put(path: Path, text: str, mode: int = 0o644) -> None:
     """A link that the host has put there is replaced, not followed."""
-    files.write(path, text.encode(), mode)
+    atomic_write.write(path, text.encode(), mode)

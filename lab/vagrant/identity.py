@@ -5,7 +5,7 @@ from __future__ import annotations
 import secrets
 
 from lab.state import Lab
-from strongbox.roles.common import files
+from strongbox.operator_io import atomic_write
 from strongbox.roles.custody import identity
 
 
@@ -13,6 +13,6 @@ def create(lab: Lab) -> None:
     """Makes the authorities' passphrase and the operator's age identity where they are missing."""
     lab.folder.mkdir(mode=0o700, parents=True, exist_ok=True)
     if not lab.passphrase.exists():
-        files.write(lab.passphrase, f"{secrets.token_urlsafe(32)}\n".encode())
+        atomic_write.write(lab.passphrase, f"{secrets.token_urlsafe(32)}\n".encode())
     if not lab.identity.exists():
         identity.create(lab.identity)

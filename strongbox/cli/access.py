@@ -15,8 +15,8 @@ from rich.table import Table
 
 from strongbox.cli import command
 from strongbox.cli.command import OneLine, inventory_option
+from strongbox.operator_io.errors import OperatorError
 from strongbox.roles.access.uses import needed, when
-from strongbox.roles.common.errors import OperatorError
 
 if TYPE_CHECKING:
     from strongbox.running.access import Holder

@@ -7,8 +7,8 @@ import json
 import click
 
 from strongbox.cli.access import show_used
+from strongbox.operator_io.errors import OperatorError
 from strongbox.roles.adoption.plan import weaker
-from strongbox.roles.common.errors import OperatorError
 from strongbox.roles.kafka.settings import KafkaSettings
 from strongbox.roles.moves.settings import MoveSettings
 from strongbox.running import adopt as adopting

@@ -23,12 +23,12 @@ from strongbox.cli.command import (
     optional_inventory,
     table,
 )
+from strongbox.operator_io.text import decode
 from strongbox.roles.audit import records
 from strongbox.roles.audit.checkpoints import by_log, format_checkpoint, parse_checkpoints
 from strongbox.roles.audit.exports import ORIGINAL_FIELDS, read_exports
 from strongbox.roles.audit.host.chain import BEGINS_AFTER, Checked, Checkpoints, check_export
 from strongbox.roles.audit.host.search import Wanted, select
-from strongbox.roles.common.text import decode
 from strongbox.roles.evidence.report import visible
 
 T = TypeVar("T")

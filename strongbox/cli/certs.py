@@ -19,8 +19,8 @@ from strongbox.cli.command import (
     inventory_option,
     told,
 )
+from strongbox.operator_io.errors import OperatorError
 from strongbox.roles.access.revocations import FILE
-from strongbox.roles.common.errors import OperatorError
 
 
 @click.command(cls=InventoryFirst)

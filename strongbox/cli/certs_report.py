@@ -13,7 +13,7 @@ from typing import Any
 from cryptography import x509
 from rich.table import Table
 
-from strongbox.roles.common import files
+from strongbox.operator_io import atomic_write
 from strongbox.roles.tls import stores
 from strongbox.roles.tls.overview import Entry, Kind, Overview
 
@@ -150,4 +150,4 @@ def _escaped(text: str) -> str:
 
 def write(path: Path, text: str) -> None:
     """Write `text` to `path` atomically, as a world-readable file."""
-    files.write(path, text.encode(), 0o644)
+    atomic_write.write(path, text.encode(), 0o644)

@@ -63,7 +63,7 @@ def evidence(
     Example:
       strongbox evidence inventories/prod.py --from 2026-01-01 --to 2026-12-31
     """
-    from strongbox.roles.common import files
+    from strongbox.operator_io import atomic_write
     from strongbox.roles.evidence.history import History
     from strongbox.roles.evidence.kept import filed
     from strongbox.running.commits import NoCommits, of_settings
@@ -98,7 +98,7 @@ def evidence(
     else:
         output = output or root / "history.html"
         try:
-            files.write(output, history.as_html().encode())
+            atomic_write.write(output, history.as_html().encode())
         except OSError as error:
             raise OneLine(
                 f"{output}: {error.strerror}; the history was not written: give --output a "

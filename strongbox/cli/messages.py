@@ -17,7 +17,7 @@ import click
 
 from strongbox.cli.command import OneLine, declared, inventory_option
 from strongbox.declared.cluster import Cluster
-from strongbox.roles.common.secret_source import SecretError
+from strongbox.operator_io.secret_source import SecretError
 from strongbox.roles.custody.kms_policy import LIMIT, in_account_of, printed
 from strongbox.roles.messages.policy import kms, vault
 from strongbox.roles.messages.settings import MessagesSettings, key_name

@@ -12,7 +12,7 @@ from pathlib import Path
 import click
 
 from strongbox.cli.command import OneLine, declared, inventory_option
-from strongbox.roles.common import files
+from strongbox.operator_io import atomic_write
 from strongbox.roles.metrics import scrape
 from strongbox.roles.tls import client_bundle, identities, manifest
 from strongbox.roles.tls.client_bundle import Issuer
@@ -82,7 +82,7 @@ def metrics(inventory: str, out: Path | None, location: str, renew: bool, forget
         if needs_certificate:
             client_bundle.for_prometheus(folder, issuer)
         for name, content in scrape.files(cluster.name, hosts, target_dir).items():
-            files.write(folder / name, content, 0o644)
+            atomic_write.write(folder / name, content, 0o644)
         new_options = Told(str(out), location and target_dir)
         current = identities.last(*record)
         if current and needs_certificate:

@@ -23,9 +23,9 @@ from strongbox.cli.command import (
 )
 from strongbox.cli.messages import run_apart
 from strongbox.declared.cluster import Cluster
+from strongbox.operator_io import atomic_write
+from strongbox.operator_io.text import few
 from strongbox.roles.access.settings import Application
-from strongbox.roles.common import files
-from strongbox.roles.common.text import few
 from strongbox.roles.connectors.mirrors import CONSUMER, COPIES, PRODUCER, TASKS
 from strongbox.roles.connectors.settings import names_of_mirror
 from strongbox.roles.tls import client_bundle
@@ -124,7 +124,7 @@ def mirror(
         bundle = _identity(cluster, out, location, renew)
         lines += _connects(cluster, bundle)
     target_dir = bundle.place.removesuffix(f"/{cluster.name}/{_NAME}")
-    files.write(out / _FILE, "\n".join([*_both_ways(clusters), *lines, ""]).encode())
+    atomic_write.write(out / _FILE, "\n".join([*_both_ways(clusters), *lines, ""]).encode())
     click.echo(f"{out}: copy it to {target_dir} on the MirrorMaker machine, and run there")
     click.echo(f"  bin/connect-mirror-maker.sh {target_dir}/{_FILE}")
     if bundle.in_doubt:

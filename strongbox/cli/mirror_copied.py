@@ -33,7 +33,7 @@ from strongbox_messages import load
 
 from strongbox.cli.command import OneLine
 from strongbox.cli.message_keys import ERRORS, TIMEOUT, main, reason
-from strongbox.roles.common import files
+from strongbox.operator_io import atomic_write
 
 # An out-of-range offset, which makes MirrorMaker start at the partition's beginning. Workers offer
 # no other way: they reject -1, and in Kafka 3.9 they never answer a request to delete an offset.
@@ -425,7 +425,7 @@ def report(
 def _keep(file: Path, place: Sequence[object]) -> None:
     try:
         file.parent.mkdir(exist_ok=True)
-        files.write(file, json.dumps({"offsets": place}).encode())
+        atomic_write.write(file, json.dumps({"offsets": place}).encode())
     except OSError as error:
         raise OneLine(
             f"{file} cannot be written: {error.strerror}; make its directory writable, then run "

@@ -19,7 +19,7 @@ from pyinfra_cli.exceptions import UnexpectedExternalError
 
 from strongbox.declared.cluster import ROLES
 from strongbox.declared.services import GROUPS
-from strongbox.roles.common.text import decode
+from strongbox.operator_io.text import decode
 
 
 def install() -> None:

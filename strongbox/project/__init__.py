@@ -14,7 +14,7 @@ from typing import Any
 from urllib.parse import unquote, urlsplit
 
 from strongbox.declared.services import GROUPS
-from strongbox.roles.common import files
+from strongbox.operator_io import atomic_write
 from strongbox.roles.common.settings import CLUSTER_NAME
 from strongbox.version import DISTRIBUTION, running
 
@@ -59,7 +59,7 @@ def write(folder: Path, place: str) -> list[Path]:
         target = folder / path
         if not target.exists():
             target.parent.mkdir(parents=True, exist_ok=True)
-            files.write(target, text.encode(), 0o644)
+            atomic_write.write(target, text.encode(), 0o644)
             added.append(target)
     return added
 

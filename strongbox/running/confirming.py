@@ -10,7 +10,7 @@ import click
 from pyinfra import state
 from pyinfra.api.exceptions import PyinfraError
 
-from strongbox.roles.common.confirmation import before_change, require_confirmation
+from strongbox.operator_io.confirmation import before_change, require_confirmation
 from strongbox.roles.common.operations import stop_run
 from strongbox.running.terminal import say
 

@@ -6,7 +6,7 @@ import json
 from collections.abc import Sequence
 from typing import Any
 
-from strongbox.roles.common.errors import OperatorError
+from strongbox.operator_io.errors import OperatorError
 from strongbox.roles.common.operations import ask_program
 from strongbox.roles.common.settings import SettingsError
 from strongbox.roles.connectors.operations import command

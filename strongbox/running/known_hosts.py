@@ -19,7 +19,7 @@ from typing import Any
 from paramiko import HostKeys, PKey, SSHException
 from paramiko.hostkeys import HostKeyEntry
 
-from strongbox.roles.common.text import decode
+from strongbox.operator_io.text import decode
 
 _AUTHORITY, _REVOKED = "@cert-authority", "@revoked"
 

@@ -16,7 +16,7 @@ from urllib.parse import urlsplit
 
 from paramiko import SSHException
 
-from strongbox.roles.common.text import decode
+from strongbox.operator_io.text import decode
 
 #: OpenSSH's default keys. paramiko looks for the first three itself, if it is allowed to.
 USUAL = ("id_rsa", "id_ecdsa", "id_ed25519", "id_dsa", "id_ecdsa_sk", "id_ed25519_sk", "id_xmss")

@@ -9,7 +9,7 @@ from io import TextIOWrapper
 
 import click
 
-from strongbox.roles.common.redact import mask_forms
+from strongbox.operator_io.mask_secrets import mask_forms
 from strongbox.running.lines import wrapped
 
 _UNTOLD = 80

@@ -10,9 +10,9 @@ from pathlib import Path
 from typing import Any
 
 from strongbox.declared.cluster import Cluster, Node
+from strongbox.operator_io.text import decode
 from strongbox.roles.common.archive import ArchiveError, resolve
 from strongbox.roles.common.settings import SettingsError
-from strongbox.roles.common.text import decode
 from strongbox.roles.connect.files import USER, Worker
 from strongbox.roles.connectors import mirrors
 from strongbox.roles.connectors.files import Workers

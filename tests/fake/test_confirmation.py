@@ -14,7 +14,7 @@ from pathlib import Path
 from pyinfra import host, state
 from pyinfra.api.command import FunctionCommand
 from pyinfra.api.operation import operation
-from strongbox.roles.common import files
+from strongbox.operator_io import atomic_write
 from strongbox.roles.common.operations import stop_run
 from strongbox.roles.common.session import begin
 from strongbox.roles.tls import authority, new_authority
@@ -37,7 +37,7 @@ if host.name == "@fake/kafka1" or {everywhere}:
 """
 STEPS = {
     "CA stage": "on_this_machine(name='Late', work=advance)",
-    "local file": "on_this_machine(name='Late', work=lambda: files.write(folder / 'new', b''))",
+    "local file": "on_this_machine(name='Late', work=lambda: atomic_write.write(folder / 'new', b''))",
     "command": "late(name='Late', command=FunctionCommand((folder / 'x').touch, (), {}))",
 }
 

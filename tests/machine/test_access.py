@@ -52,6 +52,7 @@ from pydantic import ValidationError
 
 from lab.dist.__main__ import KAFKA_3, KAFKA_4
 from lab.load import prepare, read_properties
+from strongbox.operator_io.secret_source import Secret
 from strongbox.roles.access.commands import command
 from strongbox.roles.access.plan import Topic, Wanted, denials
 from strongbox.roles.audit.host import search
@@ -62,7 +63,6 @@ from strongbox.roles.common.java_host import Recorded, stores_digest_command
 from strongbox.roles.common.kafka_node import CONTROLLER, Quorum
 from strongbox.roles.common.peer import context, conversation
 from strongbox.roles.common.redacted_log import RedactedLog
-from strongbox.roles.common.secret_source import Secret
 from strongbox.roles.common.service import renewed_command
 from strongbox.roles.common.settings import CommonSettings
 from strongbox.roles.controller.files import CONFIG, STORE, ControllerHost

@@ -25,7 +25,7 @@ RELEASE = "87263551"
 # Every command and deploy of that release reads the directory with one of these.
 AS_RELEASED = """
 import datetime, sys
-from strongbox.roles.common.errors import OperatorError
+from strongbox.operator_io.errors import OperatorError
 from strongbox.roles.tls import authority, new_authority
 from strongbox.roles.tls.passphrase import Passphrase
 

@@ -12,7 +12,7 @@ from pathlib import Path
 
 import pytest
 
-from strongbox.roles.common.errors import OperatorError
+from strongbox.operator_io.errors import OperatorError
 from strongbox.roles.custody.age import AgeCustody
 from strongbox.roles.custody.identity import IdentitySource, create
 from strongbox.roles.custody.records import Records

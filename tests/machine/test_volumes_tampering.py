@@ -14,7 +14,7 @@ from pathlib import Path
 
 import pytest
 
-from strongbox.roles.common.errors import OperatorError
+from strongbox.operator_io.errors import OperatorError
 from strongbox.roles.custody import recovery
 from strongbox.roles.custody.records import Records
 from strongbox.roles.custody.settings import CustodySettings

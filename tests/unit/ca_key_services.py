@@ -4,7 +4,7 @@ import pkcs11
 import pyrage
 import pytest
 
-from strongbox.roles.common.errors import OperatorError
+from strongbox.operator_io.errors import OperatorError
 from strongbox.roles.tls import leaf, manifest, new_authority
 from strongbox.roles.tls.authority import Keyring, Stage
 from strongbox.roles.tls.key_check import check_ca_keys

@@ -7,7 +7,7 @@ from pathlib import Path
 
 import pytest
 
-from strongbox.roles.common import files
+from strongbox.operator_io import atomic_write
 from strongbox.roles.custody import aws_kms
 from strongbox.roles.tls import authority, keys, leaf, manifest, new_authority
 from strongbox.roles.tls.authority import Stage
@@ -241,7 +241,7 @@ def test_a_second_loss_before_any_host_trusts_the_successor(tmp_path, hsm):
 def test_a_loss_is_not_recorded_over_another_commands_signature(tmp_path, hsm):
     ca = Ca(tmp_path, hsm).init()
     found, key = ca.manifest(), ca.keyring().key(ca.current)
-    with files.locked(ca.folder), refused("another command is signing"):
+    with atomic_write.locked(ca.folder), refused("another command is signing"):
         manifest.record_loss(found, [ca.current], {}, key)
     manifest.add(load(ca.folder), NAME, ca.keyring(), NOW, {"output a b": ""})
     with refused("another command is signing"):

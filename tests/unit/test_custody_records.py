@@ -12,7 +12,7 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from strongbox.roles.common import files
+from strongbox.operator_io import atomic_write
 from strongbox.roles.custody import identity, record_file, recovery
 from strongbox.roles.custody.age import AgeCustody
 from strongbox.roles.custody.identity import IdentitySource
@@ -46,7 +46,7 @@ def records(folder, custody):
 def no_disk():
     """Waiting for the disk takes most of the time of a test with many examples."""
     with pytest.MonkeyPatch.context() as patch:
-        patch.setattr(files.os, "fsync", lambda _: None)
+        patch.setattr(atomic_write.os, "fsync", lambda _: None)
         yield
 
 
@@ -285,7 +285,7 @@ def test_write_that_fails_leaves_the_old_one(records, custody, folder, monkeypat
     def full(descriptor):
         raise OSError(28, "No space left on device")
 
-    monkeypatch.setattr(files.os, "fsync", full)
+    monkeypatch.setattr(atomic_write.os, "fsync", full)
     with pytest.raises(RecordError, match=r"recovery-1\.json: No space left on device"):
         records.put_recovery(CONTEXT, UUID, 1, b"b" * 32)
     monkeypatch.undo()

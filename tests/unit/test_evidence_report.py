@@ -185,7 +185,7 @@ def test_a_run_that_is_killed_leaves_no_half_of_a_report(tmp_path, monkeypatch):
         raise KeyboardInterrupt
 
     with monkeypatch.context() as patched, pytest.raises(KeyboardInterrupt):
-        patched.setattr("strongbox.roles.common.files.write", killed)
+        patched.setattr("strongbox.operator_io.atomic_write.write", killed)
         write(report(*FOUND), str(tmp_path))
     (cluster,) = tmp_path.iterdir()
     assert filed(cluster) == ([], {})

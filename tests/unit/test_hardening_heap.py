@@ -8,7 +8,7 @@ from pathlib import Path
 
 import pytest
 
-from strongbox.roles.common.errors import OperatorError
+from strongbox.operator_io.errors import OperatorError
 from strongbox.roles.common.packages import Apt
 from strongbox.roles.hardening import heap
 from strongbox.roles.hardening.files import HardenedHost

@@ -4,9 +4,9 @@ from contextlib import contextmanager
 
 import pytest
 
+from strongbox.operator_io.secret_source import SecretError
 from strongbox.roles.common import frames, scram
 from strongbox.roles.common.frames import AUTHENTICATE, HANDSHAKE, FrameError
-from strongbox.roles.common.secret_source import SecretError
 from strongbox.roles.common.settings import SettingsError
 from strongbox.roles.kafka import set_users
 from strongbox.roles.kafka.users import passwords

@@ -2,7 +2,7 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from strongbox.roles.common.text import decode, trim
+from strongbox.operator_io.text import decode, trim
 
 LINES = st.lists(st.text(st.characters(categories=["L", "N", "P", "Zs"]), max_size=8), max_size=5)
 

@@ -17,7 +17,7 @@ from unittest.mock import Mock
 import pytest
 from cryptography import x509
 
-from strongbox.roles.common.secret_source import Secret
+from strongbox.operator_io.secret_source import Secret
 from strongbox.roles.tls import client_bundle, identities, leaf, stores
 from strongbox.roles.tls.authority import AuthorityError
 from strongbox.roles.tls.client_bundle import (

@@ -10,7 +10,7 @@ from pathlib import Path
 import pyrage
 import pytest
 
-from strongbox.roles.common import files
+from strongbox.operator_io import atomic_write
 from strongbox.roles.messages import signing_keys
 from strongbox.roles.tls import (
     anchors,
@@ -263,7 +263,7 @@ def test_a_killed_rotation_leaves_a_valid_directory(folder, monkeypatch, killed_
             raise KeyboardInterrupt
 
     with monkeypatch.context() as patch, pytest.raises(KeyboardInterrupt):
-        patch.setattr(files, "sync_folder", sync_folder)
+        patch.setattr(atomic_write, "sync_folder", sync_folder)
         new_authority.announce(load(folder), NAME, PASSPHRASE, NOW)
     host.prove(NO_PASSPHRASE)
     key = (folder / "cluster-g2.key.age").read_bytes()

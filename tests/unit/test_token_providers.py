@@ -8,7 +8,7 @@ import pytest
 from cryptography import x509
 
 from lab.load import read_properties
-from strongbox.roles.common.secret_source import Secret
+from strongbox.operator_io.secret_source import Secret
 from strongbox.roles.common.settings import SettingsError
 from strongbox.roles.tls import client_bundle, discovery, tokens
 from strongbox.roles.tls.client_bundle import Client, Issuer, Login, create

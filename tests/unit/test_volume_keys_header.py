@@ -10,7 +10,7 @@ import pytest
 from hypothesis import assume, given
 from hypothesis import strategies as st
 
-from strongbox.roles.common.errors import OperatorError
+from strongbox.operator_io.errors import OperatorError
 from strongbox.roles.volumes.keys import erase, plan, reencrypt, restore
 from strongbox.roles.volumes.keys.life import check, look
 from strongbox.roles.volumes.keys.restore import Remedy

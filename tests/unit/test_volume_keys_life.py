@@ -13,7 +13,7 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from strongbox.roles.common.errors import OperatorError
+from strongbox.operator_io.errors import OperatorError
 from strongbox.roles.custody.records import Records
 from strongbox.roles.volumes.keys import plan
 from strongbox.roles.volumes.keys.life import Life, formatted

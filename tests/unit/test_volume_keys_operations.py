@@ -8,7 +8,7 @@ from pathlib import Path
 
 import pytest
 
-from strongbox.roles.common.errors import OperatorError
+from strongbox.operator_io.errors import OperatorError
 from strongbox.roles.volumes.files import VolumesHost
 from strongbox.roles.volumes.host.disk import Seen
 from strongbox.roles.volumes.keys.life import look

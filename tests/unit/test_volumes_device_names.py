@@ -2,7 +2,7 @@
 
 import pytest
 
-from strongbox.roles.common.errors import OperatorError
+from strongbox.operator_io.errors import OperatorError
 from strongbox.roles.volumes.settings import VolumesSettings
 
 

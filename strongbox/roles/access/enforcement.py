@@ -12,6 +12,7 @@ from pyinfra.api.command import FunctionCommand, StringCommand
 from pyinfra.api.exceptions import OperationError
 from pyinfra.api.operation import operation
 
+from strongbox.operator_io.text import few
 from strongbox.roles.access import revocations
 from strongbox.roles.access.commands import command
 from strongbox.roles.access.operations import in_force
@@ -26,7 +27,6 @@ from strongbox.roles.common.operations import (
     showing_changes,
     stop_run,
 )
-from strongbox.roles.common.text import few
 
 
 @dataclass(frozen=True)

@@ -14,6 +14,7 @@ from pyinfra.api.exceptions import OperationError
 from pyinfra.api.operation import operation
 from typing_extensions import override
 
+from strongbox.operator_io.text import few
 from strongbox.roles.access import uses
 from strongbox.roles.access.commands import command
 from strongbox.roles.access.plan import PARTS, Wanted
@@ -28,7 +29,6 @@ from strongbox.roles.common.operations import (
     showing_changes,
     stop_run,
 )
-from strongbox.roles.common.text import few
 
 _SHOWN = 50
 _LABELS = {"rights": "ACLs"}

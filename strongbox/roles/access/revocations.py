@@ -11,13 +11,13 @@ from collections.abc import Collection, Iterable
 from dataclasses import dataclass
 from pathlib import Path
 
+from strongbox.operator_io import atomic_write
+from strongbox.operator_io.errors import OperatorError
+from strongbox.operator_io.text import decode
 from strongbox.roles.access.plan import denials, revoked
-from strongbox.roles.common import files
 from strongbox.roles.common.brokers import BROKER_PRINCIPAL
-from strongbox.roles.common.errors import OperatorError
 from strongbox.roles.common.frames import Acl
 from strongbox.roles.common.kafka_node import CONTROLLER_PRINCIPAL
-from strongbox.roles.common.text import decode
 
 FILE = "revoked.txt"
 _HEADER = (
@@ -114,7 +114,7 @@ def update(folder: Path, add: Iterable[str] = (), remove: Iterable[str] = ()) ->
     text = _HEADER + "".join(f"{name}\n" for name in sorted(principals))
     try:
         folder.mkdir(parents=True, exist_ok=True)
-        files.write(before.path, text.encode(), 0o644)
+        atomic_write.write(before.path, text.encode(), 0o644)
     except OSError as error:
         raise RevocationListError(
             f"{before.path} cannot be written ({error.strerror}): make its folder writable, then "

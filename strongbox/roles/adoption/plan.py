@@ -5,9 +5,9 @@ from __future__ import annotations
 from collections.abc import Collection, Iterable, Mapping, Sequence
 from dataclasses import dataclass, field
 
+from strongbox.operator_io.text import few
 from strongbox.roles.common.frames import MIN_ISR, OF_TOPIC, Setting
 from strongbox.roles.common.plan import Takeover
-from strongbox.roles.common.text import few
 
 Phase = Takeover
 

@@ -5,6 +5,7 @@ from __future__ import annotations
 import time
 from collections.abc import Sequence
 
+from strongbox.operator_io.secret_source import SecretError, from_command
 from strongbox.roles.audit import records
 from strongbox.roles.audit.checkpoints import Checkpoint, by_log, format_checkpoint
 from strongbox.roles.audit.files import CONFIG, AuditHost
@@ -15,7 +16,6 @@ from strongbox.roles.common import readings
 from strongbox.roles.common.claims import CouldNotLook, Judgement, Observed, counted
 from strongbox.roles.common.operations import known
 from strongbox.roles.common.readings import recall
-from strongbox.roles.common.secret_source import SecretError, from_command
 
 LATE_S = 300
 _ARRIVES_S, _FOUND_S, _ASKS_S = 30, 60, 2

@@ -19,8 +19,8 @@ from itertools import chain
 from pathlib import Path
 from typing import Any
 
+from strongbox.operator_io.errors import OperatorError
 from strongbox.roles.audit.host.events import Event, Fields, is_event
-from strongbox.roles.common.errors import OperatorError
 
 ORIGINAL_FIELDS = "_raw in Splunk, SyslogMessage in Sentinel, event.original in Elastic"
 # Tried before other fields, which may hold text from within an event.

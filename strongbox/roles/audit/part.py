@@ -8,6 +8,7 @@ from typing import Any
 
 from pyinfra import logger
 
+from strongbox.operator_io.text import few
 from strongbox.roles.audit import deploy, evidence, files, identity
 from strongbox.roles.audit.checkpoints import Checkpoint, parse_checkpoints
 from strongbox.roles.audit.files import AuditHost
@@ -18,7 +19,6 @@ from strongbox.roles.common.part import Part
 from strongbox.roles.common.plan import ManagedDirectory, ManagedFile
 from strongbox.roles.common.readings import Question
 from strongbox.roles.common.systems import Need
-from strongbox.roles.common.text import few
 from strongbox.roles.tls import leaf
 from strongbox.roles.tls.certificates import Store
 

@@ -37,9 +37,9 @@ import json
 from collections.abc import Iterable, Sequence
 from typing import Any, NamedTuple
 
+from strongbox.operator_io.text import few
 from strongbox.roles.audit.host.chain import DIFFERS, ENDS_BEFORE, MATCHES, Server
 from strongbox.roles.audit.host.events import Loss, hostname_of, person, principal_of
-from strongbox.roles.common.text import few
 
 # Other requests are shown under Kafka's names.
 _DONE = {"Produce": "wrote", "Fetch": "read", "ShareFetch": "read", "OffsetCommit": "committed"}

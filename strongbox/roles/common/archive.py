@@ -16,7 +16,7 @@ from functools import cached_property
 from pathlib import Path
 from urllib.parse import urlsplit
 
-from strongbox.roles.common.text import decode
+from strongbox.operator_io.text import decode
 
 SOFTWARE = "/opt/strongbox"
 DIST_DIR = f"{SOFTWARE}/dist"

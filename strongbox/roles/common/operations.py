@@ -27,6 +27,7 @@ from pyinfra.api.operation import operation
 from pyinfra.api.output import format_text
 from pyinfra.context import ctx_inventory
 
+from strongbox.operator_io.mask_secrets import mask
 from strongbox.roles.common.archive import (
     ZOOKEEPER,
     Archive,
@@ -56,7 +57,6 @@ from strongbox.roles.common.readings import (
     recall,
     remembered,
 )
-from strongbox.roles.common.redact import mask
 from strongbox.roles.common.systems import System, system_of, unserved
 
 T = TypeVar("T")

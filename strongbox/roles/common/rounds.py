@@ -13,8 +13,8 @@ from gevent.lock import RLock
 from pyinfra import inventory, state
 from pyinfra.api.exceptions import OperationError
 
+from strongbox.operator_io.text import few
 from strongbox.roles.common.batches import Placement
-from strongbox.roles.common.text import few
 from strongbox.roles.common.turns import Server, in_batches, revised
 
 SPARE_STEPS = 2

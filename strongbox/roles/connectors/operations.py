@@ -13,8 +13,9 @@ from pyinfra.api.command import FunctionCommand, StringCommand
 from pyinfra.api.exceptions import OperationError
 from pyinfra.api.operation import operation
 
+from strongbox.operator_io.errors import OperatorError
+from strongbox.operator_io.text import few
 from strongbox.roles.common import programs
-from strongbox.roles.common.errors import OperatorError
 from strongbox.roles.common.operations import (
     Commands,
     Unanswered,
@@ -23,7 +24,6 @@ from strongbox.roles.common.operations import (
     lock_holder,
     showing_changes,
 )
-from strongbox.roles.common.text import few
 from strongbox.roles.connectors.host.rest import Question
 from strongbox.roles.connectors.plan import Config
 

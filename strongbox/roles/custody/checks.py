@@ -6,7 +6,7 @@ import base64
 import ssl
 from pathlib import Path
 
-from strongbox.roles.common.text import decode, trim
+from strongbox.operator_io.text import decode, trim
 from strongbox.roles.custody.protocol import CustodyError, KeyContext, WrappedKey
 
 SHORTEST_KEY, LONGEST_KEY = 16, 512  # bytes

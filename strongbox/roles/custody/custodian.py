@@ -12,13 +12,13 @@ from typing import Any, ClassVar
 from cryptography.hazmat.primitives.serialization import Encoding
 from pydantic import Field
 
-from strongbox.roles.common import secret_source
-from strongbox.roles.common.certificate_files import (
+from strongbox.operator_io import secret_source
+from strongbox.operator_io.certificate_files import (
     CertificateFileError,
     NoCertificateError,
     read_certificates,
 )
-from strongbox.roles.common.secret_source import SecretError
+from strongbox.operator_io.secret_source import SecretError
 from strongbox.roles.common.settings import RoleSettings
 from strongbox.roles.custody import checks
 from strongbox.roles.custody.protocol import Custody, CustodyError, KeyContext, WrappedKey
@@ -57,7 +57,7 @@ class AtBoot:
 def modules(*own: str) -> tuple[str, ...]:
     """Return the full names of the given custody modules and of those that every host needs."""
     names = (*own, "checks", "protocol")
-    return (*(f"strongbox.roles.custody.{name}" for name in names), "strongbox.roles.common.text")
+    return (*(f"strongbox.roles.custody.{name}" for name in names), "strongbox.operator_io.text")
 
 
 def certificates(file: str, setting: str, wanted: str = _AUTHORITIES) -> str:

@@ -12,9 +12,9 @@ from pathlib import Path
 
 from pyrage import IdentityError, x25519
 
-from strongbox.roles.common import files
-from strongbox.roles.common.secret_source import Source
-from strongbox.roles.common.text import trim
+from strongbox.operator_io import atomic_write
+from strongbox.operator_io.secret_source import Source
+from strongbox.operator_io.text import trim
 from strongbox.roles.custody.custodian import secret
 from strongbox.roles.custody.protocol import CustodyError
 
@@ -86,7 +86,7 @@ def create(path: Path) -> str:
     try:
         if not path.parent.exists():
             path.parent.mkdir(mode=0o700, parents=True)
-        files.write_new(path, text.encode())
+        atomic_write.write_new(path, text.encode())
     except FileExistsError:
         raise CustodyError(
             f"{path} exists: an identity is never overwritten, because the keys wrapped for it "

@@ -14,7 +14,7 @@ from contextlib import ExitStack, contextmanager, suppress
 from dataclasses import replace
 from pathlib import Path
 
-from strongbox.roles.common import files
+from strongbox.operator_io import atomic_write
 from strongbox.roles.custody import record_file
 from strongbox.roles.custody.protocol import (
     Custody,
@@ -108,7 +108,7 @@ class Records:
         path = head.path.with_name(f".unused-{self.digest(head)[:8]}-{head.path.name}")
         with reported(head.path):
             head.path.rename(path)
-            files.sync_folder(path.parent)
+            atomic_write.sync_folder(path.parent)
         return path
 
     def forget_before(self, context: KeyContext, epoch: int, only: str = "") -> None:
@@ -176,7 +176,7 @@ class Records:
                         f"key backup {head.path} changed during the rewrap: run it again when no "
                         "other run is changing keys"
                     )
-                files.write(head.path, replace(head, wrapped=wrapped).line() + body)
+                atomic_write.write(head.path, replace(head, wrapped=wrapped).line() + body)
             changed += 1
         return changed
 
@@ -253,7 +253,7 @@ class Records:
         with self._locked(head.context), reported(path):
             self._refuse_older(head.context, head.epoch)
             _sweep(path.parent)
-            files.write(path, content)
+            atomic_write.write(path, content)
         return replace(head, path=path)
 
     @contextmanager
@@ -265,14 +265,14 @@ class Records:
         folder = self._volume_folder(context)
         with ExitStack() as stack:
             with reported(folder):
-                stack.enter_context(files.locked(folder))
+                stack.enter_context(atomic_write.locked(folder))
             yield
 
 
 def _remove(path: Path) -> None:
     with reported(path):
         path.unlink(missing_ok=True)
-        files.sync_folder(path.parent)
+        atomic_write.sync_folder(path.parent)
 
 
 def _sweep(folder: Path) -> None:
@@ -295,4 +295,4 @@ def _make_folders(folder: Path) -> None:
     missing = [item for item in (folder, *folder.parents) if not item.exists()]
     for item in reversed(missing):
         item.mkdir(mode=0o700, exist_ok=True)
-        files.sync_folder(item.parent)
+        atomic_write.sync_folder(item.parent)

@@ -15,7 +15,7 @@ import base64
 import re
 import secrets
 
-from strongbox.roles.common.secret_source import Secret
+from strongbox.operator_io.secret_source import Secret
 
 RANDOM_BYTES = 32
 _CHECK_BYTES = 3

@@ -14,7 +14,7 @@ from pathlib import Path
 
 from pydantic import TypeAdapter, ValidationError
 
-from strongbox.roles.common import files
+from strongbox.operator_io import atomic_write
 from strongbox.roles.custody.record_file import RecordError, reported
 
 _DAYS: TypeAdapter[dict[str, datetime.date]] = TypeAdapter(dict[str, datetime.date])
@@ -54,8 +54,8 @@ def note(folder: str | Path, holders: Iterable[str], volume: str, day: datetime.
         path = _path(folder, holder)
         with reported(path):
             path.parent.mkdir(mode=0o700, parents=True, exist_ok=True)
-            with files.locked(path.parent):
+            with atomic_write.locked(path.parent):
                 dates = {**days(folder, holder), volume: day}
                 volumes = {name: str(dates[name]) for name in sorted(dates)}
                 text = json.dumps({"holder": holder, "volumes": volumes}, indent=1)
-                files.write(path, f"{text}\n".encode())
+                atomic_write.write(path, f"{text}\n".encode())

@@ -10,7 +10,7 @@ from dataclasses import dataclass
 from enum import Enum
 from typing import TypeVar
 
-from strongbox.roles.common.errors import OperatorError
+from strongbox.operator_io.errors import OperatorError
 from strongbox.roles.custody.kms import as_option
 from strongbox.roles.ebs.model import DEVICE_LINK, EbsDisk, Instance, Key, Place, Stage, serial
 from strongbox.roles.ebs.policy import same

@@ -7,6 +7,7 @@ from collections.abc import Callable, Iterable, Mapping, Sequence
 from dataclasses import asdict, dataclass, field, fields, replace
 from typing import Any, NamedTuple, TypeVar
 
+from strongbox.operator_io.text import few
 from strongbox.roles.common.assets import (
     Algorithm,
     Asset,
@@ -18,7 +19,6 @@ from strongbox.roles.common.assets import (
 )
 from strongbox.roles.common.claims import counted
 from strongbox.roles.common.cryptoperiods import DATES_SETTING, Cryptoperiods
-from strongbox.roles.common.text import few
 from strongbox.roles.evidence.key_age import FirstListed
 
 T = TypeVar("T")

@@ -17,7 +17,7 @@ from rich.table import Table
 from rich.text import Text
 
 from strongbox import version
-from strongbox.roles.common import files
+from strongbox.operator_io import atomic_write
 from strongbox.roles.common.assets import Listing
 from strongbox.roles.common.claims import counted
 from strongbox.roles.common.plan import PathState
@@ -478,11 +478,11 @@ def write(report: Report, folder: str) -> Path:
     html = report.as_html(digest).encode()
     sums = ""
     for name, content in {"report.json": data, "report.html": html, CBOM: report.cbom}.items():
-        files.write(staging_dir / name, content)
+        atomic_write.write(staging_dir / name, content)
         sums += f"{hashlib.sha256(content).hexdigest()}  {name}\n"
-    files.write(staging_dir / SUMS, sums.encode())
+    atomic_write.write(staging_dir / SUMS, sums.encode())
     if report_dir.exists():  # another run ended in the same second
         shutil.rmtree(report_dir)
     staging_dir.replace(report_dir)
-    files.sync_folder(report_dir.parent)
+    atomic_write.sync_folder(report_dir.parent)
     return report_dir

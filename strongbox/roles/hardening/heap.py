@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Mapping
 from pathlib import Path
 
-from strongbox.roles.common.errors import OperatorError
+from strongbox.operator_io.errors import OperatorError
 from strongbox.roles.common.systems import Need
 from strongbox.roles.hardening.files import HardenedHost
 from strongbox.roles.hardening.host.heap import Process

@@ -9,8 +9,8 @@ from pyinfra.api.command import QuoteString, StringCommand
 from pyinfra.api.exceptions import OperationError
 from pyinfra.api.operation import operation
 
+from strongbox.operator_io.errors import OperatorError
 from strongbox.roles.common.archive import LISTING, SOFTWARE, record
-from strongbox.roles.common.errors import OperatorError
 from strongbox.roles.common.facts import shell_words
 from strongbox.roles.common.operations import (
     Commands,

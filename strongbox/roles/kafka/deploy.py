@@ -8,11 +8,11 @@ from functools import partial
 from pyinfra import host, logger
 from pyinfra.api.exceptions import OperationError
 
+from strongbox.operator_io.text import few
 from strongbox.roles.common.former import formerly
 from strongbox.roles.common.lifecycle import OfHost
 from strongbox.roles.common.operations import in_run, known, once
 from strongbox.roles.common.readings import recall
-from strongbox.roles.common.text import few
 from strongbox.roles.kafka import plan, trial
 from strongbox.roles.kafka.facts import SeenBroker
 from strongbox.roles.kafka.layout import BrokerHost

@@ -13,6 +13,8 @@ from pyinfra.api.command import QuoteString, StringCommand
 from pyinfra.api.exceptions import OperationError
 from pyinfra.api.operation import operation
 
+from strongbox.operator_io.secret_source import SecretError
+from strongbox.operator_io.text import few
 from strongbox.roles.common import programs
 from strongbox.roles.common.batches import Placement
 from strongbox.roles.common.former import formerly
@@ -25,9 +27,7 @@ from strongbox.roles.common.operations import (
     in_run,
     once,
 )
-from strongbox.roles.common.secret_source import SecretError
 from strongbox.roles.common.service import UPTIME
-from strongbox.roles.common.text import few
 from strongbox.roles.common.waiting import WaitCommand
 from strongbox.roles.kafka import placement, plan, users
 from strongbox.roles.kafka.commands import ask_command, question, ready_command, users_command

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections import defaultdict
 from collections.abc import Iterable, Mapping, Sequence
 
-from strongbox.roles.common.text import few
+from strongbox.operator_io.text import few
 from strongbox.roles.kafka import plan
 from strongbox.roles.kafka.plan import Partition
 

@@ -6,8 +6,8 @@ from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass
 from enum import Enum
 
+from strongbox.operator_io.text import few
 from strongbox.roles.common.service import Service
-from strongbox.roles.common.text import few
 
 _SHOWN = 10
 

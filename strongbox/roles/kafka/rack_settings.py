@@ -5,7 +5,7 @@ from __future__ import annotations
 import re
 from collections.abc import Mapping
 
-from strongbox.roles.common.text import few
+from strongbox.operator_io.text import few
 
 
 def check_rack(value: str) -> str:

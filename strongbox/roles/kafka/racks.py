@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Iterator, Mapping
 
+from strongbox.operator_io.text import few
 from strongbox.roles.common.claims import (
     Check,
     CouldNotLook,
@@ -13,7 +14,6 @@ from strongbox.roles.common.claims import (
     counted,
 )
 from strongbox.roles.common.part import Part
-from strongbox.roles.common.text import few
 from strongbox.roles.kafka.facts import Told
 from strongbox.roles.kafka.operations import ask
 from strongbox.roles.kafka.placement import sharing_racks

@@ -7,8 +7,8 @@ from typing import Annotated
 
 from pydantic import BeforeValidator, Field, model_validator
 
-from strongbox.roles.common import secret_source
-from strongbox.roles.common.secret_source import Secret, SecretError, command_words
+from strongbox.operator_io import secret_source
+from strongbox.operator_io.secret_source import Secret, SecretError, command_words
 from strongbox.roles.common.settings import Settings, client_name
 
 # With two mechanisms, a password can be rotated while the old one still works.

@@ -8,7 +8,7 @@ from collections.abc import Iterator
 from contextlib import contextmanager
 from typing import Any
 
-from strongbox.roles.common.errors import OperatorError
+from strongbox.operator_io.errors import OperatorError
 from strongbox.roles.custody import aws_kms
 from strongbox.roles.custody.custodian import certificates
 from strongbox.roles.custody.protocol import CustodyError

@@ -9,10 +9,10 @@ import hashlib
 from collections.abc import Iterable, Sequence
 from datetime import UTC, datetime
 
+from strongbox.operator_io.text import few
 from strongbox.roles.common.claims import Judgement, Observed, counted
 from strongbox.roles.common.operations import known
 from strongbox.roles.common.readings import Question, recall
-from strongbox.roles.common.text import few
 from strongbox.roles.messages.facts import NULL, NewestMessages
 from strongbox.roles.messages.settings import MessagesSettings
 

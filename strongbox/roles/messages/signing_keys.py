@@ -22,9 +22,9 @@ from cryptography.hazmat.primitives.serialization import (
     load_pem_private_key,
 )
 
-from strongbox.roles.common import files
+from strongbox.operator_io import atomic_write
+from strongbox.operator_io.text import decode
 from strongbox.roles.common.assets import short_id
-from strongbox.roles.common.text import decode
 from strongbox.roles.tls.writer_keys import SigningKeyError, as_text, load, path_of
 
 _Keys = Sequence[ec.EllipticCurvePublicKey]
@@ -42,7 +42,7 @@ def record(folder: Path, writer: str, private: bytes) -> None:
         folder.mkdir(mode=0o755, exist_ok=True)
         spki = PublicFormat.SubjectPublicKeyInfo
         data = (item.public_bytes(Encoding.PEM, spki) for item in (*missing, *recorded))
-        files.write(path_of(folder, writer), b"".join(data), 0o644)
+        atomic_write.write(path_of(folder, writer), b"".join(data), 0o644)
 
 
 def key_id(public: str) -> str:
@@ -63,7 +63,7 @@ def record_date(folder: Path, writer: str, private: bytes, day: datetime.date) -
     """Record the creation date of a newly generated signing key."""
     all_dates = {**dates(folder, writer), key_id(public_key(writer, private)): day}
     text = json.dumps(all_dates, indent=1, default=str)
-    files.write(dates_path(folder, writer), f"{text}\n".encode(), 0o644)
+    atomic_write.write(dates_path(folder, writer), f"{text}\n".encode(), 0o644)
 
 
 def dates_path(folder: Path, writer: str) -> Path:

@@ -10,7 +10,7 @@ from functools import cached_property
 
 import gevent
 
-from strongbox.roles.common.text import few
+from strongbox.operator_io.text import few
 from strongbox.roles.moves import brokers
 from strongbox.roles.moves.brokers import LeftOver, Relay, Seen, Settings, largest, look
 from strongbox.roles.moves.plan import Copies, Name, copying, on_disks, plan

@@ -9,6 +9,7 @@ from typing import TypeVar
 
 import gevent
 
+from strongbox.operator_io.text import few
 from strongbox.roles.common.frames import (
     Ask,
     FrameError,
@@ -17,7 +18,6 @@ from strongbox.roles.common.frames import (
     folders,
     metadata,
 )
-from strongbox.roles.common.text import few
 from strongbox.roles.common.waiting import waiting_for
 from strongbox.roles.moves import brokers
 from strongbox.roles.moves.brokers import LeftOver, Relay, look, under_way

@@ -15,6 +15,7 @@ from pyinfra.api.command import FunctionCommand, StringCommand
 from pyinfra.api.exceptions import PyinfraError
 from pyinfra.api.operation import operation
 
+from strongbox.operator_io.text import few
 from strongbox.roles.common import session
 from strongbox.roles.common.operations import (
     Commands,
@@ -28,7 +29,6 @@ from strongbox.roles.common.operations import (
 )
 from strongbox.roles.common.readings import Question, ask
 from strongbox.roles.common.rounds import Rounds
-from strongbox.roles.common.text import few
 from strongbox.roles.patches.facts import Updates, UpdatesState
 
 _BOOTS_S, _AGAIN_S = 1800.0, 3.0  # large machines test their memory before they boot

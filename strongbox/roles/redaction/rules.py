@@ -17,7 +17,7 @@ import yaml
 from pydantic import BaseModel, ConfigDict, Field, TypeAdapter, ValidationError
 from pydantic_core import ErrorDetails
 
-from strongbox.roles.common.text import decode
+from strongbox.operator_io.text import decode
 
 MASK = "********"
 DEFAULT = Path(__file__).parent / "rules.yaml"

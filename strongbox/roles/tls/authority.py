@@ -29,8 +29,8 @@ import pyrage
 from cryptography import x509
 from cryptography.exceptions import InvalidSignature
 
-from strongbox.roles.common.errors import OperatorError
-from strongbox.roles.common.text import decode, trim
+from strongbox.operator_io.errors import OperatorError
+from strongbox.operator_io.text import decode, trim
 from strongbox.roles.tls import keys
 from strongbox.roles.tls.key_services import reference
 from strongbox.roles.tls.key_services.reference import KeyReference

@@ -19,12 +19,12 @@ from typing import ClassVar
 
 from cryptography import x509
 
-from strongbox.roles.common import files
-from strongbox.roles.common.errors import OperatorError
+from strongbox.operator_io import atomic_write
+from strongbox.operator_io.errors import OperatorError
+from strongbox.operator_io.secret_source import Secret
+from strongbox.operator_io.text import decode
 from strongbox.roles.common.programs import program
-from strongbox.roles.common.secret_source import Secret
 from strongbox.roles.common.settings import client_name
-from strongbox.roles.common.text import decode
 from strongbox.roles.tls import authority, identities, manifest, stores
 from strongbox.roles.tls import leaf as leaves
 from strongbox.roles.tls.authority import Authorities, Authority, Keyring
@@ -351,9 +351,9 @@ def for_prometheus(folder: Path, issuer: Issuer) -> None:
     leaf = issuer.issue(spec)
 
     def write() -> None:
-        files.write(folder / IGNORE, b"*\n")
-        files.write(folder / TRUSTED, stores.pem_truststore(trusted))
-        files.write(folder / IDENTITY, stores.pem_keystore(leaf))
+        atomic_write.write(folder / IGNORE, b"*\n")
+        atomic_write.write(folder / TRUSTED, stores.pem_truststore(trusted))
+        atomic_write.write(folder / IDENTITY, stores.pem_keystore(leaf))
 
     name = spec.common_name
     issuer.hand_over(Identity(name, True, leaf.certificate, trusted, identities.METRICS), write)
@@ -559,7 +559,7 @@ def _locked(parent: Path) -> Iterator[None]:
         raise BundleError(
             f"{error.filename}: {error.strerror}: choose another folder with --out"
         ) from None
-    with files.locked(
+    with atomic_write.locked(
         parent,
         BundleError(
             f"another `strongbox client` is writing to {parent}: run this again when it has "
@@ -625,11 +625,11 @@ def _write(target: Path, contents: Mapping[str, bytes]) -> None:
         new.mkdir(mode=0o700)
         new.chmod(0o700)
         for name, data in contents.items():
-            files.write(new / name, data)
+            atomic_write.write(new / name, data)
         if target.exists():
             target.rename(old)
         new.rename(target)
-        files.sync_folder(target.parent)
+        atomic_write.sync_folder(target.parent)
     except BaseException:
         _recover(target)
         raise

@@ -34,9 +34,9 @@ from cryptography.x509.verification import (
     VerificationError,
 )
 
-from strongbox.roles.common import files
-from strongbox.roles.common.errors import OperatorError
-from strongbox.roles.common.text import decode
+from strongbox.operator_io import atomic_write
+from strongbox.operator_io.errors import OperatorError
+from strongbox.operator_io.text import decode
 from strongbox.roles.tls import algorithms, keys, stores
 from strongbox.roles.tls.identities import Identity
 from strongbox.roles.tls.leaf import LeafSpec, general_name
@@ -378,7 +378,7 @@ def write_answer(external: External, chain: Chain) -> External:
     """
     content = stores.pem_truststore(chain)
     try:
-        files.write(external.answer_path, content, 0o644)
+        atomic_write.write(external.answer_path, content, 0o644)
     except OSError as error:
         raise ExternalError(
             f"cannot save the signed certificate as {external.answer_path}: {error.strerror}: "
@@ -392,4 +392,4 @@ def write_request(external: External, request: bytes) -> None:
     this CSR's.
     """
     external.answer_path.unlink(missing_ok=True)
-    files.write(external.request_path, request, 0o644)
+    atomic_write.write(external.request_path, request, 0o644)

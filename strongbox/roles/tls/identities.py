@@ -21,10 +21,10 @@ from pathlib import Path
 from cryptography import x509
 from cryptography.x509.oid import NameOID
 
-from strongbox.roles.common import files
-from strongbox.roles.common.errors import OperatorError
+from strongbox.operator_io import atomic_write
+from strongbox.operator_io.errors import OperatorError
+from strongbox.operator_io.text import decode
 from strongbox.roles.common.settings import CLIENT_NAME
-from strongbox.roles.common.text import decode
 from strongbox.roles.tls import stores
 from strongbox.roles.tls.leaf import AuthorityName
 from strongbox.roles.tls.stores import StoreError
@@ -130,7 +130,7 @@ def record(folder: Path, identity: Identity) -> None:
     path.parent.mkdir(mode=0o755, exist_ok=True)
     options = "".join(f"{name}: {value}\n" for name, value in vars(identity.told).items() if value)
     certificates = stores.pem_truststore((identity.certificate, *identity.trusts))
-    files.write(path, options.encode() + certificates, 0o644)
+    atomic_write.write(path, options.encode() + certificates, 0o644)
 
 
 def _recorded(folder: Path, name: str, operator: bool, listener: str | None) -> list[Path]:

@@ -28,8 +28,8 @@ from pathlib import Path
 
 from cryptography import x509
 
-from strongbox.roles.common import files
-from strongbox.roles.common.text import few
+from strongbox.operator_io import atomic_write
+from strongbox.operator_io.text import few
 from strongbox.roles.tls import external, identities, keys, statement, stores, writer_keys
 from strongbox.roles.tls.authority import (
     Authorities,
@@ -384,7 +384,7 @@ def update(
     :param successor: the key of a generation that is being created, which signs too.
     """
     # Without the lock, two concurrent commands would each drop the entry that the other adds.
-    with files.locked(authorities.folder, _busy(authorities.folder)):
+    with atomic_write.locked(authorities.folder, _busy(authorities.folder)):
         manifest = load(authorities, name, now).prove(keyring)
         outputs: Iterable[str]
         if manifest.signed:
@@ -405,12 +405,12 @@ def record_loss(
     """
     folder = found.authorities.folder
     outputs = set(found.outputs())
-    with files.locked(folder, _busy(folder)):
+    with atomic_write.locked(folder, _busy(folder)):
         if read(found.authorities, found.name, found.now).signed != found.signed:
             raise _busy(folder)
         if found.signed:
             outputs &= found.signed.entries
-            files.write(previous_path_of(folder, found.name), found.signed.encode(), 0o644)
+            atomic_write.write(previous_path_of(folder, found.name), found.signed.encode(), 0o644)
         found.write([*found.contents, *outputs, *map(_lost_entry, lost), *added], [key])
 
 
@@ -446,7 +446,7 @@ def write(
     signed = Statement(_label(cluster, name), frozenset(entries)).signed_with(signers)
     path = path_of(folder, name)
     try:
-        files.write(path, signed.encode(), 0o644)
+        atomic_write.write(path, signed.encode(), 0o644)
     except OSError as error:
         raise ManifestError(
             f"{path}: {error.strerror}: check permissions and free space in the CA directory, "

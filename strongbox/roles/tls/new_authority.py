@@ -16,8 +16,8 @@ from cryptography import x509
 from cryptography.hazmat.primitives import hashes
 from cryptography.hazmat.primitives.serialization import Encoding
 
-from strongbox.roles.common import files
-from strongbox.roles.common.confirmation import before_change
+from strongbox.operator_io import atomic_write
+from strongbox.operator_io.confirmation import before_change
 from strongbox.roles.tls import keys, manifest
 from strongbox.roles.tls.authority import (
     AlreadyThere,
@@ -190,7 +190,7 @@ def advance(authority: Authority, stage: Stage) -> Authority:
     after = replace(authority, stage=stage)
     try:
         authority.path.rename(after.path)
-        files.sync_folder(authority.path.parent)
+        atomic_write.sync_folder(authority.path.parent)
     except OSError as error:
         raise AuthorityError(
             f"{authority.path}: {error.strerror}: the CA rotation cannot rename this file; make "
@@ -233,7 +233,7 @@ def _make(
         certificate = self_signed(cluster, name, generation, key, days, now)
         ca = Authority(name, generation, certificate, key_path, stage, key_reference)
         sign(ca, key)
-        files.write_new(ca.path, certificate.public_bytes(Encoding.PEM), 0o644)
+        atomic_write.write_new(ca.path, certificate.public_bytes(Encoding.PEM), 0o644)
     except FileExistsError as error:
         raise AuthorityError(
             f"{error.filename2 or error.filename} appeared meanwhile: another command is creating "
@@ -262,7 +262,7 @@ def _new_key(
     key = keys.generate(key_type)
     labelled = f"{label}\n".encode() + keys.to_pem(key)
     encrypted = pyrage.passphrase.encrypt(labelled, passphrase.reveal(), armored=True)
-    files.write_new(path, encrypted, 0o600)
+    atomic_write.write_new(path, encrypted, 0o600)
     return key
 
 

@@ -9,7 +9,7 @@ from pyinfra import host, logger, state
 from pyinfra.api.command import FunctionCommand, QuoteString, StringCommand
 from pyinfra.api.operation import operation
 
-from strongbox.roles.common.errors import OperatorError
+from strongbox.operator_io.errors import OperatorError
 from strongbox.roles.common.facts import shell_words
 from strongbox.roles.common.operations import (
     Commands,

@@ -12,9 +12,9 @@ from collections.abc import MutableMapping
 from pathlib import Path
 from threading import Lock
 
-from strongbox.roles.common import secret_source
-from strongbox.roles.common.secret_source import Secret, SecretError, Source
-from strongbox.roles.common.text import decode, trim
+from strongbox.operator_io import secret_source
+from strongbox.operator_io.secret_source import Secret, SecretError, Source
+from strongbox.operator_io.text import decode, trim
 
 DEFAULT_VARIABLE = "STRONGBOX_CA_PASSPHRASE"
 SHORTEST = 12  # characters, for a passphrase that protects new keys

@@ -15,8 +15,8 @@ from functools import partial
 from tempfile import TemporaryFile
 from typing import IO
 
-from strongbox.roles.common.errors import OperatorError
-from strongbox.roles.common.redact import mask
+from strongbox.operator_io.errors import OperatorError
+from strongbox.operator_io.mask_secrets import mask
 from strongbox.roles.custody import custodian
 from strongbox.roles.custody.protocol import CustodyError
 from strongbox.roles.custody.vault import client as vault

@@ -12,7 +12,7 @@ from pathlib import PurePosixPath
 from pyinfra import host, inventory, logger, state
 from pyinfra.api.operation import operation
 
-from strongbox.roles.common.errors import OperatorError
+from strongbox.operator_io.errors import OperatorError
 from strongbox.roles.common.operations import Commands, changing, in_run, once, write_command
 from strongbox.roles.common.plan import ManagedFile
 from strongbox.roles.tls import authority, manifest, passphrase

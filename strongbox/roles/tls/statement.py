@@ -18,7 +18,7 @@ from cryptography.exceptions import InvalidSignature
 from cryptography.hazmat.primitives import hashes
 from cryptography.hazmat.primitives.asymmetric import ec, padding, rsa
 
-from strongbox.roles.common.text import decode
+from strongbox.operator_io.text import decode
 from strongbox.roles.tls.keys import PrivateKey
 
 _PREFIX = b"strongbox signed statement 1\n"

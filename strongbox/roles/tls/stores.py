@@ -24,8 +24,8 @@ from cryptography.hazmat.primitives.serialization import (
     pkcs12,
 )
 
-from strongbox.roles.common.certificate_files import CertificateFileError, read_certificates
-from strongbox.roles.common.text import decode
+from strongbox.operator_io.certificate_files import CertificateFileError, read_certificates
+from strongbox.operator_io.text import decode
 from strongbox.roles.tls.keys import to_pem
 from strongbox.roles.tls.leaf import Leaf, common_name
 

@@ -9,8 +9,8 @@ from pathlib import Path
 from cryptography.hazmat.primitives.asymmetric import ec
 from cryptography.hazmat.primitives.serialization import Encoding, PublicFormat, load_pem_public_key
 
-from strongbox.roles.common.errors import OperatorError
-from strongbox.roles.common.text import decode
+from strongbox.operator_io.errors import OperatorError
+from strongbox.operator_io.text import decode
 
 _PEM = re.compile(rb"-----BEGIN PUBLIC KEY-----[^-]+-----END PUBLIC KEY-----\n?")
 

@@ -8,7 +8,7 @@ from pathlib import Path
 
 from pyinfra import logger
 
-from strongbox.roles.common import files
+from strongbox.operator_io import atomic_write
 from strongbox.roles.tls import keys
 from strongbox.roles.tls.key_services import reference
 from strongbox.roles.tls.key_services.reference import KeyReference
@@ -38,7 +38,7 @@ def create_key(
     else:
         ref = reference.new(path, cluster, settings.kind)
         _require_reachable(service, ref.name)
-        files.write_new(path, ref.encode(), 0o644)
+        atomic_write.write_new(path, ref.encode(), 0o644)
         try:
             service.create(ref.name, key_type)
         except KeyServiceError as error:

@@ -14,8 +14,8 @@ from typing import TYPE_CHECKING, Any, TypeVar
 from cryptography.hazmat.primitives.asymmetric.utils import encode_dss_signature
 from cryptography.hazmat.primitives.serialization import load_der_public_key
 
-from strongbox.roles.common import secret_source
-from strongbox.roles.common.errors import OperatorError
+from strongbox.operator_io import secret_source
+from strongbox.operator_io.errors import OperatorError
 from strongbox.roles.tls.key_services.service import (
     KeyInfo,
     KeyServiceAwayError,

@@ -16,8 +16,8 @@ from pathlib import Path
 
 from cryptography.hazmat.primitives.asymmetric.types import PublicKeyTypes
 
-from strongbox.roles.common.errors import OperatorError
-from strongbox.roles.common.text import decode
+from strongbox.operator_io.errors import OperatorError
+from strongbox.operator_io.text import decode
 from strongbox.roles.tls.key_services.service import (
     KeyService,
     KeyServiceError,

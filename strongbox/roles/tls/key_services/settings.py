@@ -13,7 +13,7 @@ from typing import Annotated, Any, Self
 
 from pydantic import BeforeValidator, Field, model_validator
 
-from strongbox.roles.common.secret_source import command_words
+from strongbox.operator_io.secret_source import command_words
 from strongbox.roles.common.settings import Settings
 from strongbox.roles.custody.regions import REGION
 from strongbox.roles.custody.vault.settings import ADDRESS

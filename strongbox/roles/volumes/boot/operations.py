@@ -12,10 +12,11 @@ from pyinfra import host
 from pyinfra.api.command import StringCommand
 from pyinfra.api.operation import operation
 
-from strongbox.roles.common import programs, secret_source
+from strongbox.operator_io import secret_source
+from strongbox.operator_io.secret_source import SecretError
+from strongbox.roles.common import programs
 from strongbox.roles.common.operations import Commands, changing, observed, refuse, write_command
 from strongbox.roles.common.plan import Kind
-from strongbox.roles.common.secret_source import SecretError
 from strongbox.roles.custody.protocol import CustodyError
 from strongbox.roles.volumes.boot import files
 

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Mapping
 
-from strongbox.roles.common.errors import OperatorError
+from strongbox.operator_io.errors import OperatorError
 from strongbox.roles.custody.records import Records
 from strongbox.roles.volumes.files import VolumeKeys
 from strongbox.roles.volumes.keys.life import Life, check_disk, look

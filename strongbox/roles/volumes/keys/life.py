@@ -11,7 +11,7 @@ from dataclasses import dataclass, replace
 
 from pydantic import TypeAdapter, ValidationError
 
-from strongbox.roles.common.errors import OperatorError
+from strongbox.operator_io.errors import OperatorError
 from strongbox.roles.custody import recovery
 from strongbox.roles.custody.protocol import Custody, CustodyAway, CustodyError
 from strongbox.roles.custody.record_file import Head

@@ -19,7 +19,7 @@ from collections.abc import Iterator, Mapping, Set
 from dataclasses import dataclass, replace
 from enum import Enum
 
-from strongbox.roles.common.errors import OperatorError
+from strongbox.operator_io.errors import OperatorError
 from strongbox.roles.volumes.pin import BACKUP
 from strongbox.roles.volumes.token import KEYSLOTS, KeysSeen, Purpose, Token
 

@@ -10,7 +10,7 @@ from __future__ import annotations
 from collections.abc import Iterator
 from dataclasses import dataclass, replace
 
-from strongbox.roles.common.errors import OperatorError
+from strongbox.operator_io.errors import OperatorError
 from strongbox.roles.custody.record_file import HEADER
 from strongbox.roles.volumes.files import VolumeKeys
 from strongbox.roles.volumes.keys import plan, trust

@@ -6,7 +6,7 @@ import datetime
 import hashlib
 from collections.abc import Iterator, Sequence
 
-from strongbox.roles.common.errors import OperatorError
+from strongbox.operator_io.errors import OperatorError
 from strongbox.roles.custody import tried
 from strongbox.roles.volumes.files import VolumesHost
 from strongbox.roles.volumes.keys.life import Life

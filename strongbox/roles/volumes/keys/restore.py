@@ -8,7 +8,7 @@ from dataclasses import replace
 from enum import Enum
 from typing import Any
 
-from strongbox.roles.common.errors import OperatorError
+from strongbox.operator_io.errors import OperatorError
 from strongbox.roles.custody.record_file import Head
 from strongbox.roles.custody.records import Records
 from strongbox.roles.volumes.files import VolumeKeys

@@ -11,7 +11,7 @@ from __future__ import annotations
 from dataclasses import dataclass
 from pathlib import Path
 
-from strongbox.roles.common.errors import OperatorError
+from strongbox.operator_io.errors import OperatorError
 from strongbox.roles.custody.record_file import Head, RecordError
 from strongbox.roles.custody.records import Records
 from strongbox.roles.volumes import names

@@ -10,8 +10,8 @@ from collections.abc import Callable, Sequence
 from dataclasses import dataclass, field
 from pathlib import Path
 
+from strongbox.operator_io.errors import OperatorError
 from strongbox.roles.common import programs
-from strongbox.roles.common.errors import OperatorError
 from strongbox.roles.volumes.host.disk import BUSY, CHANGED, WRONG_KEY
 
 __all__ = ["BUSY", "CHANGED", "WRONG_KEY"]

@@ -13,8 +13,8 @@ import subprocess
 from dataclasses import dataclass
 from pathlib import Path
 
-from strongbox.roles.common.errors import OperatorError
-from strongbox.roles.common.text import decode, trim
+from strongbox.operator_io.errors import OperatorError
+from strongbox.operator_io.text import decode, trim
 
 LONGEST = 16 * 1024  # bytes; anything longer is the wrong file
 _COMMAND_TIMEOUT = 300  # seconds; a person may have to touch a token or answer a prompt

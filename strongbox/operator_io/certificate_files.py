@@ -12,7 +12,7 @@ from cryptography import x509
 from cryptography.exceptions import UnsupportedAlgorithm
 from cryptography.hazmat.primitives.serialization.pkcs7 import load_der_pkcs7_certificates
 
-from strongbox.roles.common.text import decode
+from strongbox.operator_io.text import decode
 
 # Some CAs put PKCS#7 between the PEM markers of a certificate.
 _DELIVERED = re.compile(

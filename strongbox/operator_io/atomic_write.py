@@ -9,7 +9,7 @@ from collections.abc import Iterator
 from contextlib import contextmanager
 from pathlib import Path
 
-from strongbox.roles.common.confirmation import before_change
+from strongbox.operator_io.confirmation import before_change
 
 
 def write(path: Path, data: bytes, mode: int = 0o600) -> None:
