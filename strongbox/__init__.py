@@ -3,9 +3,9 @@
 import gc
 import sys
 
-from strongbox import former_names
+from strongbox.compat import importer
 
-sys.meta_path.insert(0, former_names.Finder())
+sys.meta_path.insert(0, importer.Finder())
 # Nearly all objects of a run live until its end. Collecting garbage after every 700 new objects,
 # Python's default, takes a fifth of each command's start-up time.
 gc.set_threshold(50_000)

@@ -10,7 +10,7 @@ from pathlib import Path
 
 import pytest
 
-from strongbox.roles.common.former import formerly
+from strongbox.compat.arguments import formerly
 
 PROJECT = Path(__file__).parents[2]
 RELEASED = PROJECT / "tests/data/released"

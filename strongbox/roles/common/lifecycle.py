@@ -17,8 +17,8 @@ from pyinfra.api.command import StringCommand
 from pyinfra.api.exceptions import OperationError
 from pyinfra.api.operation import operation
 
+from strongbox.compat.arguments import formerly
 from strongbox.roles.common.batches import Placement
-from strongbox.roles.common.former import formerly
 from strongbox.roles.common.java_host import RENEWED, JavaHost, stores_digest_command
 from strongbox.roles.common.operations import (
     Commands,

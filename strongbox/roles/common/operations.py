@@ -27,6 +27,7 @@ from pyinfra.api.operation import operation
 from pyinfra.api.output import format_text
 from pyinfra.context import ctx_inventory
 
+from strongbox.compat.arguments import formerly
 from strongbox.operator_io.mask_secrets import mask
 from strongbox.roles.common.archive import (
     ZOOKEEPER,
@@ -35,7 +36,6 @@ from strongbox.roles.common.archive import (
     check_local,
 )
 from strongbox.roles.common.facts import HostBaseState, Missing, UnknownPackages
-from strongbox.roles.common.former import formerly
 from strongbox.roles.common.host.paths import path_states
 from strongbox.roles.common.host.texts import properties, texts
 from strongbox.roles.common.plan import (

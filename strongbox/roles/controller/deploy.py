@@ -8,7 +8,7 @@ from functools import partial
 from pyinfra import host
 from pyinfra.api.exceptions import OperationError
 
-from strongbox.roles.common.former import formerly
+from strongbox.compat.arguments import formerly
 from strongbox.roles.common.kafka_node import Quorum
 from strongbox.roles.common.lifecycle import OfHost
 from strongbox.roles.common.operations import Commands, barrier, in_run

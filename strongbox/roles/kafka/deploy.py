@@ -8,8 +8,8 @@ from functools import partial
 from pyinfra import host, logger
 from pyinfra.api.exceptions import OperationError
 
+from strongbox.compat.arguments import formerly
 from strongbox.operator_io.text import few
-from strongbox.roles.common.former import formerly
 from strongbox.roles.common.lifecycle import OfHost
 from strongbox.roles.common.operations import in_run, known, once
 from strongbox.roles.common.readings import recall

@@ -13,11 +13,11 @@ from pyinfra.api.command import QuoteString, StringCommand
 from pyinfra.api.exceptions import OperationError
 from pyinfra.api.operation import operation
 
+from strongbox.compat.arguments import formerly
 from strongbox.operator_io.secret_source import SecretError
 from strongbox.operator_io.text import few
 from strongbox.roles.common import programs
 from strongbox.roles.common.batches import Placement
-from strongbox.roles.common.former import formerly
 from strongbox.roles.common.lifecycle import Batching, Lifecycle
 from strongbox.roles.common.operations import (
     Commands,

@@ -7,8 +7,8 @@ from collections.abc import Collection, Mapping
 from pyinfra import logger
 from pyinfra.api.operation import operation
 
+from strongbox.compat.arguments import formerly
 from strongbox.operator_io.errors import OperatorError
-from strongbox.roles.common.former import formerly
 from strongbox.roles.common.operations import Commands
 from strongbox.roles.common.session import options
 from strongbox.roles.tls import anchors, authority

@@ -20,8 +20,8 @@ from pyinfra import inventory
 from pyinfra.api.command import QuoteString, StringCommand
 from typing_extensions import override
 
+from strongbox.compat.arguments import formerly
 from strongbox.roles.common.facts import END, Fact, marked, shell_words
-from strongbox.roles.common.former import formerly
 from strongbox.roles.common.listener import Listener
 from strongbox.roles.common.operations import known
 from strongbox.roles.common.plan import PathState

@@ -10,8 +10,8 @@ from dataclasses import dataclass, replace
 from cryptography import x509
 from pyinfra import logger
 
+from strongbox.compat.arguments import formerly
 from strongbox.operator_io.errors import OperatorError
-from strongbox.roles.common.former import formerly
 from strongbox.roles.common.operations import known, once
 from strongbox.roles.common.readings import recall
 from strongbox.roles.tls import authority, external, identities

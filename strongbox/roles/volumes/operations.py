@@ -11,8 +11,8 @@ from pyinfra.api.command import StringCommand
 from pyinfra.api.exceptions import OperationError
 from pyinfra.api.operation import operation
 
+from strongbox.compat.arguments import formerly
 from strongbox.operator_io.errors import OperatorError
-from strongbox.roles.common.former import formerly
 from strongbox.roles.common.operations import (
     Commands,
     known,

@@ -1,0 +1,1 @@
+"""Keeps the module paths, names and arguments of earlier releases working."""
