@@ -40,7 +40,7 @@ from strongbox.cli.manual import show_manual
 from strongbox.cli.messages import messages as messages_commands
 from strongbox.cli.metrics import metrics
 from strongbox.cli.mirror import mirror
-from strongbox.roles.common.run_name import named_run
+from strongbox.protocol.run_name import named_run
 from strongbox.roles.tls import authority, new_authority, passphrase, stores
 from strongbox.roles.tls.leaf import AuthorityName
 from strongbox.roles.tls.settings import TlsSettings

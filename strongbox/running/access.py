@@ -15,11 +15,11 @@ from typing import Any
 import pyinfra_cli  # noqa: F401
 
 from strongbox.operator_io.errors import OperatorError
+from strongbox.protocol.kafka_api import Acl
 from strongbox.roles.access import revocations, words
 from strongbox.roles.access.operations import UsesNoted, in_force
 from strongbox.roles.access.plan import revoked
 from strongbox.roles.access.uses import ANONYMOUS, Noted, Use, of_applications, together
-from strongbox.roles.common.frames import Acl
 from strongbox.roles.common.kafka_node import BROKER_PRINCIPAL
 from strongbox.roles.kafka.facts import runs_kafka_3_question
 from strongbox.roles.kafka.settings import KafkaSettings

@@ -13,13 +13,8 @@ from functools import partial
 
 from strongbox.operator_io.errors import OperatorError
 from strongbox.operator_io.text import few
-from strongbox.roles.access.change import batches
-from strongbox.roles.access.plan import INTERNAL
-from strongbox.roles.access.settings import settings_of_topic
-from strongbox.roles.adoption.plan import hidden
-from strongbox.roles.common import kafka_configs
-from strongbox.roles.common.ask_quorum import open_
-from strongbox.roles.common.frames import (
+from strongbox.protocol.connection import ask_over
+from strongbox.protocol.kafka_api import (
     BROKER,
     BY_DEFAULT,
     FORGETS,
@@ -39,7 +34,12 @@ from strongbox.roles.common.frames import (
     metadata,
     versions,
 )
-from strongbox.roles.common.peer import ask_over
+from strongbox.roles.access.change import batches
+from strongbox.roles.access.plan import INTERNAL
+from strongbox.roles.access.settings import settings_of_topic
+from strongbox.roles.adoption.plan import hidden
+from strongbox.roles.common import kafka_configs
+from strongbox.roles.common.ask_quorum import open_
 from strongbox.roles.kafka.settings import KafkaSettings
 from strongbox.roles.moves.brokers import SAFETY, largest
 from strongbox.running.joining import Member

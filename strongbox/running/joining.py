@@ -7,8 +7,8 @@ from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field
 from typing import Any
 
+from strongbox.protocol.kafka_api import BY_DEFAULT, FORGETS, Setting
 from strongbox.roles.common import kafka_configs
-from strongbox.roles.common.frames import BY_DEFAULT, FORGETS, Setting
 from strongbox.roles.common.kafka_node import CONTROLLER
 from strongbox.roles.kafka.settings import checked
 

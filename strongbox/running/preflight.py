@@ -31,7 +31,7 @@ from strongbox.declared import python_files
 from strongbox.declared.cluster import Cluster
 from strongbox.declared.inventory import declared_cluster
 from strongbox.declared.services import GROUPS
-from strongbox.roles.common.run_name import named_run
+from strongbox.protocol.run_name import named_run
 from strongbox.roles.common.session import RunOptions
 from strongbox.roles.common.settings import SettingsError
 from strongbox.running import asked, known_hosts, lines, openssh, output

@@ -14,6 +14,15 @@ from pyinfra import inventory, logger
 from pyinfra.api.exceptions import OperationError
 
 from strongbox.declared.cluster import Cluster, in_phase
+from strongbox.protocol.kafka_api import (
+    TOPIC,
+    Acl,
+    Ask,
+    FrameError,
+    Setting,
+    configs_of,
+    describe_configs,
+)
 from strongbox.roles.access.change import batches
 from strongbox.roles.access.operations import UsesNoted, in_force
 from strongbox.roles.access.plan import InForce, undeclared
@@ -28,15 +37,6 @@ from strongbox.roles.adoption.plan import (
     hidden,
     present,
     weaker,
-)
-from strongbox.roles.common.frames import (
-    TOPIC,
-    Acl,
-    Ask,
-    FrameError,
-    Setting,
-    configs_of,
-    describe_configs,
 )
 from strongbox.roles.common.operations import Unanswered
 from strongbox.roles.controller.operations import votes

@@ -18,9 +18,9 @@ from cryptography import x509
 
 from lab import network
 from lab.state import GATEWAY
-from strongbox.roles.common import frames
-from strongbox.roles.common.frames import FrameError
-from strongbox.roles.common.peer import context, conversation
+from strongbox.protocol import kafka_api
+from strongbox.protocol.connection import context, conversation
+from strongbox.protocol.kafka_api import FrameError
 from strongbox.roles.tls.tokens import log_in_with
 from tests import signing_ca
 from tests.examples import takes_long
@@ -270,7 +270,8 @@ def test_whoever_is_connected_by_a_token_is_out_at_once(
         def may(ask: Any) -> bool:
             try:
                 return (
-                    "tokens" in frames.metadata(ask(frames.describe_cluster(["tokens"]))).operations
+                    "tokens"
+                    in kafka_api.metadata(ask(kafka_api.describe_cluster(["tokens"]))).operations
                 )
             except FrameError:
                 return False

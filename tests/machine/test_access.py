@@ -53,15 +53,15 @@ from pydantic import ValidationError
 from lab.dist.__main__ import KAFKA_3, KAFKA_4
 from lab.load import prepare, read_properties
 from strongbox.operator_io.secret_source import Secret
+from strongbox.protocol import kafka_api
+from strongbox.protocol.connection import context, conversation
 from strongbox.roles.access.commands import command
 from strongbox.roles.access.plan import Topic, Wanted, denials
 from strongbox.roles.audit.host import search
 from strongbox.roles.audit.host.chain import check_export
 from strongbox.roles.audit.host.events import parse_event
-from strongbox.roles.common import frames
 from strongbox.roles.common.java_host import Recorded, stores_digest_command
 from strongbox.roles.common.kafka_node import CONTROLLER, Quorum
-from strongbox.roles.common.peer import context, conversation
 from strongbox.roles.common.redacted_log import RedactedLog
 from strongbox.roles.common.service import renewed_command
 from strongbox.roles.common.settings import CommonSettings
@@ -657,11 +657,11 @@ def test_who_is_taken_off_the_list_is_cut_off_though_connected(
     before, new = path.read_bytes(), tmp_path / "new"
     identity = signed(tmp_path, x509.Name.from_rfc4514_string(BILLING))
     with conversation(NAME, port, context(str(identity)), HANGS_S) as send:
-        send(frames.describe_acls())
+        send(kafka_api.describe_acls())
         new.write_bytes(re.sub(rb"COMPANY billing .*\n", b"", before))
         new.rename(path)
         with pytest.raises(OSError):
-            send(frames.describe_acls())
+            send(kafka_api.describe_acls())
     assert not let_in(broker, port, identity)
     new.write_bytes(before)
     new.rename(path)
@@ -702,12 +702,12 @@ def test_nobody_stays_connected_whose_authority_was_dropped(
         conversation(NAME, port, stays, HANGS_S) as one,
         conversation(NAME, port, goes, HANGS_S) as other,
     ):
-        one(frames.describe_acls()), other(frames.describe_acls())
+        one(kafka_api.describe_acls()), other(kafka_api.describe_acls())
         truststore.write_bytes(pem_truststore([COMPANY.certificate]))
         assert not broker.uses_stores()
-        one(frames.describe_acls())
+        one(kafka_api.describe_acls())
         with pytest.raises(OSError):
-            other(frames.describe_acls())
+            other(kafka_api.describe_acls())
 
 
 _TEXT = st.text(st.sampled_from('aA ,=+<>#;"\\é\n'), min_size=1, max_size=4)
@@ -970,9 +970,9 @@ def test_only_a_brokers_certificate_passes_as_one(
     port = broker.node.settings.internal_port
     try:
         with conversation(NAME, port, context(store.keystore, ""), HANGS_S) as talk:
-            frames.acls(talk(frames.describe_acls()))
+            kafka_api.acls(talk(kafka_api.describe_acls()))
         passes = True
-    except (OSError, frames.FrameError):
+    except (OSError, kafka_api.FrameError):
         passes = False
     assert passes == (kind == "broker_internal")
 
@@ -1377,7 +1377,7 @@ class HalfOpen:
 
     def is_ended(self) -> bool:
         """After whatever the client had to say."""
-        frame = frames.describe_acls()
+        frame = kafka_api.describe_acls()
         self.tls.write(struct.pack(">i", len(frame)) + frame)
         try:
             self.socket.sendall(self.left.read())
@@ -1419,9 +1419,9 @@ def test_the_cluster_s_authority_is_replaced_while_all_are_connected(broker: Run
 
     half_open = HalfOpen(port, str(operator))
     with conversation(NAME, port, context(str(operator)), HANGS_S) as send:
-        rotate(old, new, lambda: send(frames.describe_acls()))
+        rotate(old, new, lambda: send(kafka_api.describe_acls()))
         with pytest.raises(OSError):
-            send(frames.describe_acls())
+            send(kafka_api.describe_acls())
     assert not let_in(broker, port, operator)
     with half_open.socket:
         until(half_open.is_ended, "the end of a connection that had just begun")
@@ -1605,7 +1605,7 @@ def test_who_reads_writes_and_changes_what_is_recorded(
     def has_the_acls(node: BrokerHost) -> bool:
         using = context(admin["ssl.certificate.location"])
         with conversation(NAME, node.settings.internal_port, using, HANGS_S) as send:
-            names = [acl.name for acl in frames.acls(send(frames.describe_acls()))]
+            names = [acl.name for acl in kafka_api.acls(send(kafka_api.describe_acls()))]
         return (names.count("audited"), names.count("auditors")) == (2, 1)
 
     # A broker that has not received them yet would refuse the message, and record that.

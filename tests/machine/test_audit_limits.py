@@ -23,10 +23,10 @@ from confluent_kafka.admin import (
 from cryptography.hazmat.primitives.asymmetric import rsa
 
 from lab.dist.__main__ import KAFKA_3, KAFKA_4
+from strongbox.protocol import kafka_api
+from strongbox.protocol.codec import packed
+from strongbox.protocol.connection import conversation
 from strongbox.roles.audit.host import search
-from strongbox.roles.common import frames
-from strongbox.roles.common.codec import packed
-from strongbox.roles.common.peer import conversation
 from strongbox.roles.kafka import releases
 from tests.examples import takes_long
 from tests.machine.conftest import free_ports
@@ -71,14 +71,14 @@ sasl.oauthbearer.jwks.endpoint.url=file://{folder}/keys.json
 sasl.oauthbearer.expected.issuer=https://login.example.com
 sasl.oauthbearer.expected.audience=kafka
 """
-_FETCH = frames.Api(
+_FETCH = kafka_api.Api(
     1, 4,
     "replica:int32 wait_ms:int32 least:int32 most:int32 isolation:int8 "
     "topics:[name:string partitions:[number:int32 offset:int64 most:int32]]", "",
 )  # fmt: skip
-_ALTER_CONFIGS = frames.Api(
+_ALTER_CONFIGS = kafka_api.Api(
     44, 0, "of:[kind:int8 name:string configs:[name:string how:int8 value:string?]] dry:bool",
-    f"{frames.DELAY} of:[{frames.ERROR} kind:int8 name:string]",
+    f"{kafka_api.DELAY} of:[{kafka_api.ERROR} kind:int8 name:string]",
 )  # fmt: skip
 
 
@@ -90,8 +90,8 @@ def libs(request):
 @contextmanager
 def logged_in(port, user, password=None):
     with conversation("127.0.0.1", port, None, HANGS_S) as send:
-        frames.HANDSHAKE(send, "PLAIN")
-        frames.AUTHENTICATE(send, f"\0{user}\0{password or user}")
+        kafka_api.HANDSHAKE(send, "PLAIN")
+        kafka_api.AUTHENTICATE(send, f"\0{user}\0{password or user}")
         yield send
 
 
@@ -140,7 +140,7 @@ def misbehave(port):
     with logged_in(port, "flooder") as send:
         for number in range(5):
             names = [f"{number}-{at}".ljust(200, "y") for at in range(FLOOD // 5)]
-            send(frames.describe_cluster(names))
+            send(kafka_api.describe_cluster(names))
     produce(port, "paid")
     with logged_in(port, "shop") as send:
         send(fetch("shop-1", "paid"))  # which it may only write
@@ -152,28 +152,28 @@ def fail_to_log_in(port, log):
 
     def set_level(logger):
         with logged_in(port, "admin") as send:
-            change = (frames.BROKER_LOGGER, "1", [(logger, 0, "ERROR")])
+            change = (kafka_api.BROKER_LOGGER, "1", [(logger, 0, "ERROR")])
             assert _ALTER_CONFIGS(send, [change], False)["of"][0]["error"] == 0
 
     until(lambda: "Tokens are accepted" in log.read_text(), "the provider's keys")
     set_level("root")
     for _ in range(3):
-        with pytest.raises(frames.FrameError), logged_in(port, "shop", "wrong"):
+        with pytest.raises(kafka_api.FrameError), logged_in(port, "shop", "wrong"):
             pass
     for acknowledges in (False,) * 5 + (True,) * 2:
         with conversation("127.0.0.1", port, None, HANGS_S) as send:
-            frames.HANDSHAKE(send, "OAUTHBEARER")
-            answer = frames.AUTHENTICATE(send, "n,,\1auth=Bearer e30.e30.e30\1\1")
+            kafka_api.HANDSHAKE(send, "OAUTHBEARER")
+            answer = kafka_api.AUTHENTICATE(send, "n,,\1auth=Bearer e30.e30.e30\1\1")
             assert b"invalid_token" in answer["login"]
             if acknowledges:
-                with pytest.raises(frames.FrameError):
-                    frames.AUTHENTICATE(send, "\1")
+                with pytest.raises(kafka_api.FrameError):
+                    kafka_api.AUTHENTICATE(send, "\1")
     return set_level
 
 
 def level(port, logger):
     with logged_in(port, "admin") as send:
-        found = frames.configs(send(frames.describe_configs(frames.BROKER_LOGGER, "1")))
+        found = kafka_api.configs(send(kafka_api.describe_configs(kafka_api.BROKER_LOGGER, "1")))
     return next(item.value for item in found if item.name == logger)
 
 

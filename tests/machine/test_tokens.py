@@ -23,9 +23,9 @@ from cryptography.hazmat.primitives.asymmetric import rsa
 from lab.dist.__main__ import KAFKA_3, KAFKA_4
 from lab.load import read_properties
 from lab.state import PROJECT
-from strongbox.roles.common import frames
-from strongbox.roles.common.frames import FrameError
-from strongbox.roles.common.peer import context, conversation
+from strongbox.protocol import kafka_api
+from strongbox.protocol.connection import context, conversation
+from strongbox.protocol.kafka_api import FrameError
 from strongbox.roles.common.settings import CommonSettings
 from strongbox.roles.kafka.files import properties
 from strongbox.roles.kafka.layout import BrokerHost, Layout, Stores
@@ -107,7 +107,7 @@ class Running:
             conversation(NAME, self.port, context(), HANGS_S) as send,
         ):
             log_in_with(send, token)
-            send(frames.describe_cluster([]))
+            send(kafka_api.describe_cluster([]))
             return True
         return False
 
@@ -206,7 +206,7 @@ def test_who_is_listed_comes_in_by_the_name_there(broker: Running) -> None:
         with conversation(NAME, broker.ports["staff"], context(), HANGS_S) as send:
             log_in_with(send, shown)
             with suppress(FrameError):
-                frames.metadata(send(frames.describe_cluster(["orders"])))
+                kafka_api.metadata(send(kafka_api.describe_cluster(["orders"])))
         until(lambda name=name: f"User:{name}" in broker.log.read_text(), name)
 
 
@@ -294,9 +294,9 @@ def test_a_connection_ends_with_its_token(broker: Running) -> None:
     soon = int(datetime.datetime.now(datetime.UTC).timestamp()) + 3
     with conversation(NAME, broker.ports["staff"], context(), HANGS_S) as send:
         log_in_with(send, broker.provider.token("9c1e", exp=soon))
-        send(frames.describe_cluster([]))
+        send(kafka_api.describe_cluster([]))
         with pytest.raises(OSError):
-            until(lambda: not send(frames.describe_cluster([])), "the end of the connection")
+            until(lambda: not send(kafka_api.describe_cluster([])), "the end of the connection")
 
 
 def test_whoever_is_taken_off_the_list_is_out(broker: Running) -> None:
@@ -306,13 +306,13 @@ def test_whoever_is_taken_off_the_list_is_out(broker: Running) -> None:
     ends += 10 if broker.release.name.startswith("4") else 2 * int(HANGS_S)
     with conversation(NAME, broker.ports["staff"], context(), HANGS_S) as send:
         log_in_with(send, token("77aa", exp=ends))
-        send(frames.describe_cluster([]))
+        send(kafka_api.describe_cluster([]))
         broker.list.write_text(listed.replace("STAFF reports 77aa\n", ""))
         try:
             assert not broker.is_let_in(token("77aa"))
             assert broker.is_let_in(token("77ab"))
             with pytest.raises(OSError):
-                until(lambda: not send(frames.describe_cluster([])), "the end of the connection")
+                until(lambda: not send(kafka_api.describe_cluster([])), "the end of the connection")
         finally:
             broker.list.write_text(listed)
 

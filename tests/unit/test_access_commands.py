@@ -4,10 +4,10 @@ from types import SimpleNamespace
 
 import pytest
 
+from strongbox.protocol.kafka_api import Acl
 from strongbox.roles.access.commands import hand_over
 from strongbox.roles.access.operations import in_force
 from strongbox.roles.access.plan import denials
-from strongbox.roles.common.frames import Acl
 from strongbox.roles.common.operations import Unanswered
 
 

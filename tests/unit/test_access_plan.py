@@ -15,6 +15,8 @@ import pytest
 from hypothesis import assume, given
 from hypothesis import strategies as st
 
+from strongbox.protocol.codec import Reader, table
+from strongbox.protocol.kafka_api import Acl
 from strongbox.roles.access import change, requests, words
 from strongbox.roles.access.plan import (
     PARTS,
@@ -33,8 +35,6 @@ from strongbox.roles.access.plan import (
     revoked,
 )
 from strongbox.roles.common import session
-from strongbox.roles.common.codec import Reader, table
-from strongbox.roles.common.frames import Acl
 from tests.examples import examples
 from tests.unit.test_common_frames import answered
 

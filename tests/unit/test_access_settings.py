@@ -7,9 +7,9 @@ from typing import Any
 import pytest
 
 from strongbox.declared.cluster import Cluster, Declared, load
+from strongbox.protocol.kafka_api import OPERATIONS, Acl
 from strongbox.roles.access import words
 from strongbox.roles.access.settings import AccessSettings
-from strongbox.roles.common.frames import OPERATIONS, Acl
 from strongbox.roles.common.settings import SettingsError
 from strongbox.site.access import wanted
 

@@ -8,13 +8,7 @@ import pytest
 from click.testing import CliRunner
 
 from strongbox.cli import main
-from strongbox.roles.common.frames import (
-    OF_TOPIC,
-    FrameError,
-    Metadata,
-    PartitionState,
-    Setting,
-)
+from strongbox.protocol.kafka_api import OF_TOPIC, FrameError, Metadata, PartitionState, Setting
 from strongbox.running import adopt
 from strongbox.running.adopt import Found, NotAnswered, look
 from strongbox.running.joining import Member

@@ -13,9 +13,8 @@ from hypothesis import strategies as st
 from pyinfra.api.exceptions import OperationError
 
 from strongbox.declared.cluster import Cluster, in_phase
-from strongbox.roles.adoption.plan import Phase, Standing, configured, goal, present, weaker
-from strongbox.roles.common.brokers import TRIED
-from strongbox.roles.common.frames import (
+from strongbox.protocol.bootstrap import TRIED
+from strongbox.protocol.kafka_api import (
     OF_TOPIC,
     Folder,
     FrameError,
@@ -23,6 +22,7 @@ from strongbox.roles.common.frames import (
     PartitionState,
     Setting,
 )
+from strongbox.roles.adoption.plan import Phase, Standing, configured, goal, present, weaker
 from strongbox.roles.common.plan import ManagedFile
 from strongbox.roles.migration.plan import Phase as Migration
 from strongbox.roles.moves import brokers

@@ -6,8 +6,9 @@ from functools import partial
 
 import pytest
 
-from strongbox.roles.common import ask_quorum, frames
-from strongbox.roles.common.frames import Replica, Setting
+from strongbox.protocol import kafka_api
+from strongbox.protocol.kafka_api import Replica, Setting
+from strongbox.roles.common import ask_quorum
 from strongbox.roles.common.kafka_node import Quorum
 from strongbox.roles.tls.stores import StoreType
 from tests.unit.test_common_frames import (
@@ -117,13 +118,13 @@ def test_a_controller_that_cannot_take_its_vote_is_given_it():
 
     question = {"node": 1002, "own": "c2:9096", "listeners": [["CONTROLLER", 9096]]}
     for voters in ([leader], [leader, old]):
-        ask_quorum.vote(question, frames.SeenQuorum(1001, voters, [new]), ask)
+        ask_quorum.vote(question, kafka_api.SeenQuorum(1001, voters, [new]), ask)
     ask_quorum.vote(
-        question, frames.SeenQuorum(1001, [leader], [old]), ask
+        question, kafka_api.SeenQuorum(1001, [leader], [old]), ask
     )  # it is not in step yet
     give, take = (
-        frames.ADD_VOTER.frame(None, 20_000, 1002, new.directory, [("CONTROLLER", "c2", 9096)]),
-        frames.REMOVE_VOTER.frame(None, 1002, old.directory),
+        kafka_api.ADD_VOTER.frame(None, 20_000, 1002, new.directory, [("CONTROLLER", "c2", 9096)]),
+        kafka_api.REMOVE_VOTER.frame(None, 1002, old.directory),
     )
     assert asked == [give, take, give]
 
@@ -138,13 +139,15 @@ def test_old_controllers_let_others_vote_and_lose_their_votes():
 
     def step(act):
         with pytest.MonkeyPatch.context() as patch:
-            patch.setattr(ask_quorum, "active", lambda _: frames.SeenQuorum(9, **found))
+            patch.setattr(ask_quorum, "active", lambda _: kafka_api.SeenQuorum(9, **found))
             act(ask)
 
     for of in ([9, 1001], [9]):  # the active one goes last
-        with pytest.raises(frames.FrameError):
+        with pytest.raises(kafka_api.FrameError):
             step(partial(ask_quorum.take, of))
-    assert asked == [frames.REMOVE_VOTER.frame(None, it.id, it.directory) for it in (ours, leader)]
+    assert asked == [
+        kafka_api.REMOVE_VOTER.frame(None, it.id, it.directory) for it in (ours, leader)
+    ]
     found["voters"] = [ours]
     step(partial(ask_quorum.take, [9]))
     step(ask_quorum.open_)
@@ -163,9 +166,9 @@ def test_nodes_that_were_upgraded_before_the_last_controller_are_named(monkeypat
     """In Kafka's words; any others are handed on."""
     told = f"Invalid update version 1. Broker 1 does not support this {what}"
     answer = bytes(9) + struct.pack(">hB", 95, len(told) + 1) + told.encode() + b"\0"
-    static = frames.SeenQuorum(9, [Replica(9, "00" * 16, 5000)], [])
+    static = kafka_api.SeenQuorum(9, [Replica(9, "00" * 16, 5000)], [])
     monkeypatch.setattr(ask_quorum, "active", lambda _: static)
-    with pytest.raises(frames.FrameError, match=why):
+    with pytest.raises(kafka_api.FrameError, match=why):
         ask_quorum.open_(lambda _: answer, only_tries=True)
 
 

@@ -7,11 +7,9 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from strongbox.roles.access import requests
-from strongbox.roles.access.requests import Step
-from strongbox.roles.common import frames, zookeeper_frames
-from strongbox.roles.common.codec import Reader, packed, table
-from strongbox.roles.common.frames import (
+from strongbox.protocol import kafka_api, zookeeper_api
+from strongbox.protocol.codec import Reader, packed, table
+from strongbox.protocol.kafka_api import (
     Acl,
     Api,
     FrameError,
@@ -21,7 +19,9 @@ from strongbox.roles.common.frames import (
     SeenQuorum,
     Setting,
 )
-from strongbox.roles.common.zookeeper_frames import Grant
+from strongbox.protocol.zookeeper_api import Grant
+from strongbox.roles.access import requests
+from strongbox.roles.access.requests import Step
 from strongbox.roles.moves import brokers
 from tests.examples import examples
 
@@ -38,7 +38,7 @@ def settings_answer(settings, error=0):
         (item.name, item.value, False, item.source, False, [("synonym", None, 5)])
         for item in settings
     ]
-    return answered(frames._DESCRIBE_CONFIGS, [(error, None, frames.BROKER, "1", told)])
+    return answered(kafka_api._DESCRIBE_CONFIGS, [(error, None, kafka_api.BROKER, "1", told)])
 
 
 def cluster_answer(of, error=0):
@@ -63,17 +63,17 @@ def cluster_answer(of, error=0):
         for name, partitions in topics.items()
     ]
     return answered(
-        frames._METADATA, [*brokers], "the cluster's id", of.controller, told, NOT_ASKED
+        kafka_api._METADATA, [*brokers], "the cluster's id", of.controller, told, NOT_ASKED
     )
 
 
 def min_isr_answer(of):
     """What a broker answers about topics' ``min.insync.replicas``: value and source by topic; of a
     topic without a value it says the error that the source is."""
-    return answered(frames._DESCRIBE_CONFIGS, [
-        (source, "gone", frames.TOPIC, topic, [])
+    return answered(kafka_api._DESCRIBE_CONFIGS, [
+        (source, "gone", kafka_api.TOPIC, topic, [])
         if value is None
-        else (0, None, frames.TOPIC, topic, [(frames.MIN_ISR, value, False, source, False, [])])
+        else (0, None, kafka_api.TOPIC, topic, [(kafka_api.MIN_ISR, value, False, source, False, [])])
         for topic, (value, source) in of.items()
     ])  # fmt: skip
 
@@ -82,27 +82,27 @@ def log_dirs_answer(*topics, old=False):
     """What a broker answers that has a partition of each of these topics on its only disk."""
     told = [(topic, [(0, 2**40, 0, False)]) for topic in topics]
     if old:
-        return answered(frames._DESCRIBE_LOG_DIRS_1, [(0, "/srv/data", told)])
+        return answered(kafka_api._DESCRIBE_LOG_DIRS_1, [(0, "/srv/data", told)])
     folder = (0, "/srv/data", told, 2**40, 2**39)
-    return answered(frames._DESCRIBE_LOG_DIRS, 0, [folder])
+    return answered(kafka_api._DESCRIBE_LOG_DIRS, 0, [folder])
 
 
 def test_settings_are_asked_for_as_the_protocol_says():
-    assert frames.describe_configs(frames.BROKER, "1") == (
+    assert kafka_api.describe_configs(kafka_api.BROKER, "1") == (
         b"\0\x20\0\1\0\0\0\1\0\x09strongbox\0\0\0\1\4\0\x011\xff\xff\xff\xff\0"
     )
 
 
 def test_one_setting_of_several_topics_is_asked_for():
-    assert frames.describe_configs(frames.TOPIC, "a", "bc", setting="x") == (
+    assert kafka_api.describe_configs(kafka_api.TOPIC, "a", "bc", setting="x") == (
         b"\0\x20\0\1\0\0\0\1\0\x09strongbox\0\0\0\2\2\0\1a\0\0\0\1\0\1x\2\0\2bc\0\0\0\1\0\1x\0"
     )
 
 
 def test_no_topic_is_made_by_asking_for_it():
     head = b"\0\3\0\x08\0\0\0\1\0\x09strongbox"
-    assert frames.describe_cluster() == head + b"\xff\xff\xff\xff\0\0\0"
-    assert frames.describe_cluster(["a"]) == head + b"\0\0\0\1\0\1a\0\0\1"
+    assert kafka_api.describe_cluster() == head + b"\xff\xff\xff\xff\0\0\0"
+    assert kafka_api.describe_cluster(["a"]) == head + b"\0\0\0\1\0\1a\0\0\1"
 
 
 IDS = st.integers(0, 2**31 - 1)
@@ -121,16 +121,16 @@ CLUSTERS = st.builds(
 RECORDED = json.loads((Path(__file__).parents[1] / "data/answers.json").read_text())
 APIS = {
     name.strip("_"): item
-    for module in (frames, requests, brokers)
+    for module in (kafka_api, requests, brokers)
     for name, item in vars(module).items()
     if isinstance(item, Api)
 }
 READ = {
     name: api.read for name, api in APIS.items()
 } | {
-    name: getattr(zookeeper_frames, name) for name in ("grants", "children", "content", "deleted")
+    name: getattr(zookeeper_api, name) for name in ("grants", "children", "content", "deleted")
 } | {
-    "VERSIONS": lambda answer: frames.versions(lambda _: answer)
+    "VERSIONS": lambda answer: kafka_api.versions(lambda _: answer)
 }  # fmt: skip
 VERSIONS = bytes.fromhex(RECORDED["4.4.0"]["VERSIONS"][0])
 ANSWERS = [
@@ -160,7 +160,7 @@ def read(name, answer):
     ],
 )
 def test_an_error_code_is_explained(code, said, meaning):
-    error = frames.refusal({"error": code, "said": said})
+    error = kafka_api.refusal({"error": code, "said": said})
     assert str(error) == f"Kafka answers with error {code} ({meaning})"
 
 
@@ -183,19 +183,19 @@ def test_what_was_answered_is_told_in_our_words(release):
     def of(name, number=0):
         return bytes.fromhex(RECORDED[release][name][number])
 
-    known = frames.metadata(of("METADATA"))
+    known = kafka_api.metadata(of("METADATA"))
     assert sorted(item.replicas for item in known.partitions) == [[1, 2], [2, 1]]
     assert (known.brokers.keys(), known.operations) == ({1, 2}, {"orders": 0b110111111000})
-    assert frames.configs(of("DESCRIBE_CONFIGS")) == [Setting(frames.MIN_ISR, "1", 1)]
+    assert kafka_api.configs(of("DESCRIBE_CONFIGS")) == [Setting(kafka_api.MIN_ISR, "1", 1)]
     with pytest.raises(FrameError, match="error 3"):
-        frames.configs(of("DESCRIBE_CONFIGS", 1))
-    assert frames.on_disk(of("DESCRIBE_LOG_DIRS")) == {"orders"}
-    assert frames.users(lambda _: of("DESCRIBE_USERS")) == {("billing", "SCRAM-SHA-512")}
+        kafka_api.configs(of("DESCRIBE_CONFIGS", 1))
+    assert kafka_api.on_disk(of("DESCRIBE_LOG_DIRS")) == {"orders"}
+    assert kafka_api.users(lambda _: of("DESCRIBE_USERS")) == {("billing", "SCRAM-SHA-512")}
     with pytest.raises(FrameError, match="error 91 for user nobody") as raised:
-        frames.alter_users(lambda _: of("ALTER_USERS"), [], {})
+        kafka_api.alter_users(lambda _: of("ALTER_USERS"), [], {})
     assert raised.value.code == 91
     acl = Acl("TOPIC", "orders", "LITERAL", "User:billing", "*", "READ", True)
-    assert frames.acls(of("DESCRIBE_ACLS")) == [acl]
+    assert kafka_api.acls(of("DESCRIBE_ACLS")) == [acl]
     quotas = {(("client-id", None), ("user", "billing")): {"request_percentage": 12.5}}
     assert requests.quotas(lambda _: of("DESCRIBE_QUOTAS")) == quotas
 
@@ -248,41 +248,41 @@ def test_what_a_later_release_adds_is_passed_over():
 @given(CLUSTERS)
 @examples(50)
 def test_a_cluster_is_read_as_it_is(of):
-    assert frames.metadata(cluster_answer(of)) == of
+    assert kafka_api.metadata(cluster_answer(of)) == of
 
 
 def test_a_topic_that_cannot_be_described_is_an_error():
     of = Metadata({1: "kafka1:9093"}, 1, [PartitionState("t", 0, 1, [1], [1])])
     with pytest.raises(FrameError, match="error 29 for topic t"):
-        frames.metadata(cluster_answer(of, error=29))
+        kafka_api.metadata(cluster_answer(of, error=29))
 
 
 def test_an_error_of_kafka_is_told():
     with pytest.raises(FrameError, match="error 31"):
-        frames.configs(settings_answer([], error=31))
+        kafka_api.configs(settings_answer([], error=31))
 
 
 def test_zookeepers_answers_are_read():
     def of(name, number):
         return bytes.fromhex(RECORDED["3.9.2"][name][number])
 
-    assert zookeeper_frames.grants(of("grants", 0)) == [Grant(31, "world", "anyone")]
-    assert zookeeper_frames.grants(of("grants", 1)) is None
-    assert zookeeper_frames.children(of("children", 0)) == ["ids", "topics", "seqid"]
-    assert zookeeper_frames.children(of("children", 1)) == []
-    assert b"endpoints" in (zookeeper_frames.content(of("content", 0)) or b"")
-    assert zookeeper_frames.content(of("content", 1)) is None, "it holds nothing"
-    assert zookeeper_frames.content(of("content", 2)) is None
-    zookeeper_frames.deleted(of("deleted", 0))
+    assert zookeeper_api.grants(of("grants", 0)) == [Grant(31, "world", "anyone")]
+    assert zookeeper_api.grants(of("grants", 1)) is None
+    assert zookeeper_api.children(of("children", 0)) == ["ids", "topics", "seqid"]
+    assert zookeeper_api.children(of("children", 1)) == []
+    assert b"endpoints" in (zookeeper_api.content(of("content", 0)) or b"")
+    assert zookeeper_api.content(of("content", 1)) is None, "it holds nothing"
+    assert zookeeper_api.content(of("content", 2)) is None
+    zookeeper_api.deleted(of("deleted", 0))
     with pytest.raises(FrameError, match="-111"):  # it is not empty
-        zookeeper_frames.deleted(of("deleted", 1))
+        zookeeper_api.deleted(of("deleted", 1))
 
 
 def test_the_frames_of_a_zookeeper_session():
-    assert len(zookeeper_frames.ZOOKEEPER_SESSION) == 45
-    assert zookeeper_frames.node_acl("/a") == b"\0\0\0\1\0\0\0\6\0\0\0\2/a"
-    assert zookeeper_frames.node_children("/bc") == b"\0\0\0\1\0\0\0\x08\0\0\0\3/bc\0"
-    assert zookeeper_frames.END_OF_SESSION == b"\0\0\0\0\xff\xff\xff\xf5"
+    assert len(zookeeper_api.ZOOKEEPER_SESSION) == 45
+    assert zookeeper_api.node_acl("/a") == b"\0\0\0\1\0\0\0\6\0\0\0\2/a"
+    assert zookeeper_api.node_children("/bc") == b"\0\0\0\1\0\0\0\x08\0\0\0\3/bc\0"
+    assert zookeeper_api.END_OF_SESSION == b"\0\0\0\0\xff\xff\xff\xf5"
 
 
 # What controllers of Kafka 4.4.0 answered: 1001, which is the active one, and 1002.
@@ -305,17 +305,19 @@ CONTROLLERS = bytes.fromhex(
 
 def test_what_a_server_can_and_what_its_cluster_does():
     """Of a 4.4.0 that came to a cluster of 3.7."""
-    found = frames.versions(lambda _: VERSIONS)
+    found = kafka_api.versions(lambda _: VERSIONS)
     assert {45, 55, 99} & found.apis == {45, 55}
     assert found.newest == {"metadata.version": 33}
     assert found.now == {"kraft.version": 1, "metadata.version": 19}
-    assert frames.versions(lambda _: bytes.fromhex("00000001002300000000")) == frames.Versions()
+    assert (
+        kafka_api.versions(lambda _: bytes.fromhex("00000001002300000000")) == kafka_api.Versions()
+    )
     with pytest.raises(FrameError, match="error 41"):
-        frames.versions(lambda _: bytes.fromhex("00000001002900000000"))
+        kafka_api.versions(lambda _: bytes.fromhex("00000001002900000000"))
 
 
 def test_who_has_the_metadata_is_read():
-    found = frames.quorum(ACTIVE)
+    found = kafka_api.quorum(ACTIVE)
     assert found == SeenQuorum(
         1001,
         [
@@ -329,5 +331,5 @@ def test_who_has_the_metadata_is_read():
 
 def test_a_controller_that_is_not_the_active_one_tells_nothing():
     with pytest.raises(FrameError, match="error 6") as raised:
-        frames.quorum(FOLLOWER)
+        kafka_api.quorum(FOLLOWER)
     assert raised.value.code == 6

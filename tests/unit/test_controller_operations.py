@@ -9,8 +9,8 @@ import pytest
 from pyinfra import state
 from pyinfra.api.exceptions import OperationError
 
+from strongbox.protocol.kafka_api import Replica, SeenQuorum
 from strongbox.roles.common import lifecycle
-from strongbox.roles.common.frames import Replica, SeenQuorum
 from strongbox.roles.common.lifecycle import Lifecycle, restart, start
 from strongbox.roles.common.readings import forget
 from strongbox.roles.controller import deploy, operations

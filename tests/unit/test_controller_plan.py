@@ -4,7 +4,7 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from strongbox.roles.common.frames import IN_STEP_MS, Replica, SeenQuorum
+from strongbox.protocol.kafka_api import IN_STEP_MS, Replica, SeenQuorum
 from strongbox.roles.common.service import Service
 from strongbox.roles.controller.plan import (
     Reason,

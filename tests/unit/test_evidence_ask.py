@@ -11,7 +11,7 @@ from contextlib import contextmanager
 import pytest
 from cryptography import x509
 
-from strongbox.roles.common.peer import context
+from strongbox.protocol.connection import context
 from strongbox.roles.evidence.facts import understood
 from strongbox.roles.evidence.probes import ask, look
 from strongbox.roles.tls import leaf

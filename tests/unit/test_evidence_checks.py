@@ -8,7 +8,8 @@ from unittest.mock import MagicMock
 
 import pytest
 
-from strongbox.roles.common import faults, frames
+from strongbox.protocol import kafka_api
+from strongbox.roles.common import faults
 from strongbox.roles.common.plan import Kind, ManagedDirectory, ManagedFile, PathState
 from strongbox.roles.evidence import broker_checks, judge, requirements
 from strongbox.roles.evidence.facts import question
@@ -267,7 +268,7 @@ def test_who_may_change_nodes_of_zookeeper(nodes, outcome):
     ],
 )
 def test_what_was_changed_at_run_time_is_found(monkeypatch, name, value, is_wrong):
-    told = [frames.Setting(name, value, min(frames.DYNAMIC))]
+    told = [kafka_api.Setting(name, value, min(kafka_api.DYNAMIC))]
     monkeypatch.setattr(broker_checks, "_told", lambda *_: told)
     properties = {"metric.reporters": "strongbox.Metrics", "ssl.key.password": "x"}
     properties["listener.name.users.scram-sha-512.sasl.jaas.config"] = "x"

@@ -16,7 +16,8 @@ from types import SimpleNamespace
 import paramiko
 import pytest
 
-from strongbox.roles.common import client_hello, programs
+from strongbox.protocol import tls_hello
+from strongbox.roles.common import programs
 from strongbox.roles.common.assets import Listing
 from strongbox.roles.common.listener import Listener
 from strongbox.roles.evidence import kept, part, port_assets
@@ -174,7 +175,7 @@ def tls_13_server(groups, refusal, limit=99):
             return struct.unpack(f">{len(data) // 2}H", data)
 
         offered = numbers(hello[46 : 46 + int.from_bytes(hello[44:46])])
-        named = numbers(client_hello._hello_extension(hello, 1, 10)[2:])
+        named = numbers(tls_hello._hello_extension(hello, 1, 10)[2:])
         suite = next((it for it in (0x1302, 0x1301) if it in offered), None)
         group = next((it for it in groups if it in named), None)
         if not (suite and group):
@@ -189,7 +190,7 @@ def tls_13_server(groups, refusal, limit=99):
             except OSError:
                 return
             with peer:
-                hellos.append(client_hello.read_tls_record(peer))
+                hellos.append(tls_hello.read_tls_record(peer))
                 peer.sendall(answer(hellos[-1]) if len(hellos) <= limit else b"")
 
     thread = threading.Thread(target=serve, daemon=True)
@@ -217,7 +218,7 @@ def enumerated(target):
     [
         ([X25519, 0x0017], "classical", ["Key exchange"]),
         ([X25519, HYBRID], "offers hybrid", ["Key exchange, if the client does not choose hybrid"]),
-        ([*client_hello.HYBRID_GROUPS], "hybrid only", []),
+        ([*tls_hello.HYBRID_GROUPS], "hybrid only", []),
     ],
 )
 def test_a_port_s_key_exchange_is_in_all_files(tmp_path, refusal, groups, words, classical):

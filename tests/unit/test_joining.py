@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from strongbox.roles.common.frames import BY_DEFAULT, Setting
+from strongbox.protocol.kafka_api import BY_DEFAULT, Setting
 from strongbox.roles.kafka.settings import KafkaSettings
 from strongbox.running.joining import Member, classes, declared, exposed, in_the_way
 

@@ -20,8 +20,8 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from strongbox.roles.common import frames
-from strongbox.roles.common.frames import Metadata, PartitionState
+from strongbox.protocol import kafka_api
+from strongbox.protocol.kafka_api import Metadata, PartitionState
 from strongbox.roles.common.kafka_node import Quorum
 from strongbox.roles.common.settings import CommonSettings
 from strongbox.roles.kafka import ask_brokers
@@ -306,7 +306,7 @@ def test_a_broker_that_has_lost_the_controllers_is_not_believed(stores, until):
 
 def test_nobody_can_tell_when_all_have_lost_the_controllers(monkeypatch):
     monkeypatch.setattr(ask_brokers, "_PAUSE_S", 0)
-    told = {ask_brokers.cluster: CLUSTER_OF_TWO, ask_brokers.active: frames.quorum(following())}
+    told = {ask_brokers.cluster: CLUSTER_OF_TWO, ask_brokers.active: kafka_api.quorum(following())}
     monkeypatch.setattr(ask_brokers, "first_answer", lambda _, of: told[of])
     with pytest.raises(OSError, match="no reachable broker has caught up"):
         ask_brokers.informed({"quorum": ["controller:9096"], "servers": list(BOTH.values())})
@@ -315,7 +315,7 @@ def test_nobody_can_tell_when_all_have_lost_the_controllers(monkeypatch):
 def test_a_broker_that_is_a_controller_too_has_all_metadata(monkeypatch):
     """It has a vote, and follows nobody."""
     both = replace(CLUSTER_OF_TWO, brokers={1001: "old:9092"})
-    told = {ask_brokers.cluster: both, ask_brokers.active: frames.quorum(ACTIVE)}
+    told = {ask_brokers.cluster: both, ask_brokers.active: kafka_api.quorum(ACTIVE)}
     monkeypatch.setattr(ask_brokers, "first_answer", lambda _, of: told[of])
     asked = {"quorum": ["old:9093"], "servers": ["new:9092", "old:9092"]}
     assert ask_brokers.informed(asked)["servers"] == ["old:9092"]

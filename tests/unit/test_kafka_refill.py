@@ -6,7 +6,7 @@ from types import SimpleNamespace
 import pytest
 from pyinfra.api.exceptions import OperationError
 
-from strongbox.roles.common.frames import Metadata, PartitionState
+from strongbox.protocol.kafka_api import Metadata, PartitionState
 from strongbox.roles.common.kafka_node import identity
 from strongbox.roles.common.lifecycle import start
 from strongbox.roles.kafka import refill

@@ -5,8 +5,8 @@ from contextlib import contextmanager
 import pytest
 
 from strongbox.operator_io.secret_source import SecretError
-from strongbox.roles.common import frames, scram
-from strongbox.roles.common.frames import AUTHENTICATE, HANDSHAKE, FrameError
+from strongbox.protocol import kafka_api, scram
+from strongbox.protocol.kafka_api import AUTHENTICATE, HANDSHAKE, FrameError
 from strongbox.roles.common.settings import SettingsError
 from strongbox.roles.kafka import set_users
 from strongbox.roles.kafka.users import passwords
@@ -92,7 +92,7 @@ def test_the_active_controller_is_asked_whichever_it_is(monkeypatch, other):
         asked.append(server)
         if server != "kafka3:9093":
             raise other
-        yield lambda _: answered(frames._ALTER_USERS, [])
+        yield lambda _: answered(kafka_api._ALTER_USERS, [])
 
     monkeypatch.setattr(set_users, "identified", lambda _: talk)
     set_users.alter({"servers": ["kafka1:9093", "kafka3:9093", "kafka2:9093"]}, [], {})

@@ -11,7 +11,7 @@ from itertools import count
 
 import pytest
 
-from strongbox.roles.common import client_hello
+from strongbox.protocol import tls_hello
 from strongbox.roles.common.host import key_exchange as on_host
 from strongbox.roles.common.host.key_exchange import Clients, Process
 from strongbox.roles.common.key_exchange import Peer, problems
@@ -119,7 +119,7 @@ def test_a_process_says_what_it_does(tmp_path):
 
 def test_a_program_is_judged_by_its_client_hello():
     for groups, expected in (((X25519,), False), ((X25519, MLKEM), True)):
-        hello = client_hello.greeting(0x0303, (0x1302,), "localhost", groups)
+        hello = tls_hello.greeting(0x0303, (0x1302,), "localhost", groups)
         send = "import socket, sys; s = socket.create_connection(sys.argv[1].split(':')); "
         send += f"s.sendall({hello!r}); s.recv(1)"
         assert on_host.program_offers_hybrid(sys.executable, "-S", "-c", send) is expected
@@ -168,12 +168,12 @@ def port(*groups, tls12=False, drops=()):
     """
 
     def reply(hello):
-        listed = client_hello._hello_extension(hello, 1, 10)[2:]
+        listed = tls_hello._hello_extension(hello, 1, 10)[2:]
         offered = struct.unpack(f">{len(listed) // 2}H", listed)
         shared = [group for group in offered if group in groups]
-        if client_hello._hello_extension(hello, 1, 43) and shared:
+        if tls_hello._hello_extension(hello, 1, 43) and shared:
             extensions = struct.pack(">4H", 6, 51, 2, shared[0])
-        elif tls12 and not client_hello._hello_extension(hello, 1, 43):
+        elif tls12 and not tls_hello._hello_extension(hello, 1, 43):
             extensions = b"\0\0"
         else:
             return b"\x15\3\3\0\2\2\x0a"
@@ -184,7 +184,7 @@ def port(*groups, tls12=False, drops=()):
         with suppress(OSError):
             for number in count(1):
                 with server.accept()[0] as client:
-                    hello = client_hello.read_tls_record(client)
+                    hello = tls_hello.read_tls_record(client)
                     client.sendall(b"" if number in drops else reply(hello))
 
     with socket.create_server(("127.0.0.1", 0)) as server:

@@ -7,7 +7,7 @@ from typing import Any
 
 import pytest
 
-from strongbox.roles.common.frames import Folder
+from strongbox.protocol.kafka_api import Folder
 from strongbox.roles.moves.brokers import LeftOver, Seen
 from strongbox.roles.moves.outlook import GIB, MIB, Outlook, Wanted, problems, told
 from strongbox.roles.moves.plan import Copies, Name

@@ -10,7 +10,7 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from strongbox.roles.common.frames import Folder
+from strongbox.protocol.kafka_api import Folder
 from strongbox.roles.moves import plan as moves
 from strongbox.roles.moves.plan import (
     LITTLE,

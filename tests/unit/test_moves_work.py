@@ -11,8 +11,8 @@ from typing import Any
 
 import pytest
 
-from strongbox.roles.common import frames
-from strongbox.roles.common.frames import FrameError, Metadata, PartitionState
+from strongbox.protocol import kafka_api
+from strongbox.protocol.kafka_api import FrameError, Metadata, PartitionState
 from strongbox.roles.moves import brokers, operations, work
 from strongbox.roles.moves.brokers import LeftOver, Relay
 from strongbox.roles.moves.outlook import Outlook, Wanted
@@ -39,10 +39,10 @@ class Kafka:
         self.relay = Relay(self.run, ["kafka1:9093", "kafka2:9093"])
         self.answers: dict[int, Callable[[], bytes]] = {
             METADATA: self.metadata, REASSIGN: self.reassign, REASSIGNMENTS: self.reassignments,
-            CONFIGS: lambda: answered(frames._DESCRIBE_CONFIGS, []),
+            CONFIGS: lambda: answered(kafka_api._DESCRIBE_CONFIGS, []),
             DISKS: lambda: log_dirs_answer("orders"),
             ELECT: lambda: answered(brokers._ELECT, 0, []),
-            ALTER: lambda: answered(frames.ALTER_CONFIGS, []),
+            ALTER: lambda: answered(kafka_api.ALTER_CONFIGS, []),
         }  # fmt: skip
         monkeypatch.setattr(work, "time", self)
         monkeypatch.setattr(work, "gevent", self)
@@ -139,8 +139,8 @@ def test_a_topic_whose_settings_are_not_known_does_not_move(
             ("retention.ms", value, False, 4, False, [("log.retention.ms", value, 4)])
             for value in kept
         ]
-        told = [(error, "timed out", frames.TOPIC, "orders", settings)]
-        return answered(frames._DESCRIBE_CONFIGS, told)
+        told = [(error, "timed out", kafka_api.TOPIC, "orders", settings)]
+        return answered(kafka_api._DESCRIBE_CONFIGS, told)
 
     answers = iter([said(0, "1000"), said(0, "2000"), said(7)])
     kafka.answers[CONFIGS] = lambda: next(answers)
@@ -153,7 +153,7 @@ def test_a_setting_that_a_broker_keeps_without_knowing_it_is_taken_back(
 ) -> None:
     """As Kafka 3.9 does with that of 4.4, which would hold once the broker is upgraded."""
     kafka = Kafka(monkeypatch)
-    kept = settings_answer([frames.Setting("cordoned.log.dirs", None, frames.OF_BROKER)])
+    kept = settings_answer([kafka_api.Setting("cordoned.log.dirs", None, kafka_api.OF_BROKER)])
     kafka.answers[CONFIGS] = lambda: kept
     seen = brokers.look(kafka.relay)
     assert {*brokers.left_over(kafka.relay, seen).closed} == {1}

@@ -9,9 +9,10 @@ import pytest
 from click.testing import CliRunner
 
 from strongbox import cli
+from strongbox.protocol import kafka_api
+from strongbox.protocol.run_name import named_run
 from strongbox.roles.access.uses import Use, of_applications
-from strongbox.roles.common import frames, programs
-from strongbox.roles.common.run_name import named_run
+from strongbox.roles.common import programs
 
 
 @pytest.fixture(autouse=True)
@@ -22,14 +23,14 @@ def operator(monkeypatch):
 
 def test_requests_name_the_run_until_it_ends():
     with named_run("access.py"):
-        assert b"strongbox:anna@corp.example.com:access.py" in frames.describe_acls()
-    assert b"\0\x09strongbox" in frames.describe_acls()
+        assert b"strongbox:anna@corp.example.com:access.py" in kafka_api.describe_acls()
+    assert b"\0\x09strongbox" in kafka_api.describe_acls()
 
 
 def test_a_program_on_a_host_inherits_the_name(tmp_path):
     program = tmp_path / "program.py"
     program.write_text(
-        '"""Prints."""\nfrom strongbox.roles.common.frames import client_id\nprint(client_id())\n'
+        '"""Prints."""\nfrom strongbox.protocol.kafka_api import client_id\nprint(client_id())\n'
     )
     with named_run("my deploy: $(new).py"):
         command = programs.command(program, 600)
@@ -38,7 +39,7 @@ def test_a_program_on_a_host_inherits_the_name(tmp_path):
 
 
 def test_a_subcommand_is_the_deploy_of_its_requests(monkeypatch):
-    command = click.Command("revoke", callback=lambda: click.echo(frames.client_id()))
+    command = click.Command("revoke", callback=lambda: click.echo(kafka_api.client_id()))
     monkeypatch.setitem(cli.main.commands, "revoke", command)
     printed = CliRunner().invoke(cli.main, ["revoke"]).output
     assert printed == "strongbox:anna@corp.example.com:revoke\n"

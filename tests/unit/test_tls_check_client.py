@@ -15,7 +15,7 @@ from dataclasses import replace
 
 import pytest
 
-from strongbox.roles.common.frames import Metadata
+from strongbox.protocol.kafka_api import Metadata
 from strongbox.roles.kafka.layout import Stores
 from strongbox.roles.tls import leaf
 from strongbox.roles.tls.check_client import Problem, identity

@@ -1,7 +1,7 @@
 """Compares Kafka's topics, ACLs and quotas with the declaration, and applies the differences.
 
 Runs on a broker, as root: ``python3 -I -c THIS QUESTION look|compare|change HOLDER``, see
-`roles.common.programs`. QUESTION says how to connect to the brokers, see `roles.common.brokers`.
+`roles.common.programs`. QUESTION says how to connect to the brokers, see `protocol.bootstrap`.
 The desired state comes on stdin, as `roles.access.plan.Wanted.sent` serializes it.
 
 ``look`` prints the current state and ``compare`` the pending changes, each as a line of JSON.
@@ -21,6 +21,18 @@ from functools import partial
 from pathlib import Path
 from typing import Any, TypeVar
 
+from strongbox.protocol.bootstrap import Ask, cluster, first_answer, identified
+from strongbox.protocol.kafka_api import (
+    OF_TOPIC,
+    TOPIC,
+    UNKNOWN_TOPIC,
+    FrameError,
+    acls,
+    configs_of,
+    describe_acls,
+    describe_configs,
+    users,
+)
 from strongbox.roles.access.plan import (
     INTERNAL,
     Changes,
@@ -48,18 +60,6 @@ from strongbox.roles.access.requests import (
     topic_settings,
 )
 from strongbox.roles.access.words import changed, entity_name, spoken
-from strongbox.roles.common.brokers import Ask, cluster, first_answer, identified
-from strongbox.roles.common.frames import (
-    OF_TOPIC,
-    TOPIC,
-    UNKNOWN_TOPIC,
-    FrameError,
-    acls,
-    configs_of,
-    describe_acls,
-    describe_configs,
-    users,
-)
 
 # Limits per request: items, and metadata records that the controller writes for them. It accepts
 # 10,000 records: one for each topic, and one for each of its partitions and properties.

@@ -6,8 +6,8 @@ import math
 from collections.abc import Iterable, Sequence
 from pathlib import Path
 
+from strongbox.protocol.kafka_api import Acl
 from strongbox.roles.common import programs
-from strongbox.roles.common.frames import Acl
 
 _PROGRAM = Path(__file__).parent / "change.py"
 _LIMIT_S = 3600  # ten thousand ACLs take minutes

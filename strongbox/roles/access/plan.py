@@ -13,8 +13,8 @@ from decimal import Decimal, InvalidOperation
 from itertools import product
 from typing import Any, NamedTuple, TypeVar
 
-from strongbox.roles.common.brokers import BROKER_PRINCIPAL
-from strongbox.roles.common.frames import Acl, client_id
+from strongbox.protocol.bootstrap import BROKER_PRINCIPAL
+from strongbox.protocol.kafka_api import Acl, client_id
 
 # The values that access_complete can list.
 PARTS = ("topics", "rights", "quotas")

@@ -8,8 +8,7 @@ from collections.abc import Mapping, Sequence
 from functools import partial
 from typing import Any, NamedTuple
 
-from strongbox.roles.access.plan import Entity, Settings, Topic
-from strongbox.roles.common.frames import (
+from strongbox.protocol.kafka_api import (
     ALLOW,
     ALTER_CONFIGS,
     CREATE_TOPICS,
@@ -25,6 +24,7 @@ from strongbox.roles.common.frames import (
     alter_configs,
     error_text,
 )
+from strongbox.roles.access.plan import Entity, Settings, Topic
 
 _TIMEOUT_MS = 20_000
 _DENY = 2

@@ -14,9 +14,9 @@ from pathlib import Path
 from strongbox.operator_io import atomic_write
 from strongbox.operator_io.errors import OperatorError
 from strongbox.operator_io.text import decode
+from strongbox.protocol.bootstrap import BROKER_PRINCIPAL
+from strongbox.protocol.kafka_api import Acl
 from strongbox.roles.access.plan import denials, revoked
-from strongbox.roles.common.brokers import BROKER_PRINCIPAL
-from strongbox.roles.common.frames import Acl
 from strongbox.roles.common.kafka_node import CONTROLLER_PRINCIPAL
 
 FILE = "revoked.txt"

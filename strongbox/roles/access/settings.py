@@ -8,11 +8,11 @@ from typing import Annotated, ClassVar, Self
 
 from pydantic import AfterValidator, AliasChoices, BeforeValidator, Field, model_validator
 
+from strongbox.protocol.kafka_api import Acl
 from strongbox.roles.access import words
 from strongbox.roles.access.plan import CLUSTER, INTERNAL, PARTS
 from strongbox.roles.common import kafka_configs
 from strongbox.roles.common.aliases import RenamedValue
-from strongbox.roles.common.frames import Acl
 from strongbox.roles.common.settings import CLIENT_NAME, Names, RoleSettings, Settings, split_names
 
 # Names from `strongbox client` and kafka_users, and the principals of operators and hosts.

@@ -10,9 +10,9 @@ from collections.abc import Collection, Iterable, Sequence
 from typing import Any, NamedTuple
 from urllib.parse import unquote_plus
 
+from strongbox.protocol.kafka_api import CLIENT_ID, Acl
 from strongbox.roles.access import words
 from strongbox.roles.access.settings import Application
-from strongbox.roles.common.frames import CLIENT_ID, Acl
 
 ANONYMOUS = "ANONYMOUS"
 LONGEST = 250  # servers truncate longer names

@@ -9,8 +9,8 @@ import re
 from collections.abc import Iterable, Mapping
 from ipaddress import ip_address
 
+from strongbox.protocol.kafka_api import Acl
 from strongbox.roles.access.plan import CLUSTER, Changes, Entity, InForce, Topic
-from strongbox.roles.common.frames import Acl
 
 # The ACL operations of each resource type. Brokers here issue no delegation tokens.
 OPERATIONS_OF = {

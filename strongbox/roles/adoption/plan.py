@@ -6,7 +6,7 @@ from collections.abc import Collection, Iterable, Mapping, Sequence
 from dataclasses import dataclass, field
 
 from strongbox.operator_io.text import few
-from strongbox.roles.common.frames import MIN_ISR, OF_TOPIC, Setting
+from strongbox.protocol.kafka_api import MIN_ISR, OF_TOPIC, Setting
 from strongbox.roles.common.plan import Takeover
 
 Phase = Takeover

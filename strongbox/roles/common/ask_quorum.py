@@ -29,8 +29,8 @@ from dataclasses import asdict, replace
 from functools import partial
 from typing import Any
 
-from strongbox.roles.common.brokers import Answer, Ask, active, first_answer
-from strongbox.roles.common.frames import (
+from strongbox.protocol.bootstrap import Answer, Ask, active, first_answer
+from strongbox.protocol.kafka_api import (
     ADD_VOTER,
     ALTER_CONFIGS,
     BROKER,

@@ -17,8 +17,8 @@ import json
 import sys
 from typing import Any
 
-from strongbox.roles.common.brokers import Ask, first_answer
-from strongbox.roles.common.zookeeper_frames import (
+from strongbox.protocol.bootstrap import Ask, first_answer
+from strongbox.protocol.zookeeper_api import (
     END_OF_SESSION,
     ZOOKEEPER_SESSION,
     children,

@@ -11,8 +11,8 @@ from dataclasses import dataclass, field
 from pathlib import Path, PurePosixPath
 from typing import Any
 
+from strongbox.protocol.bootstrap import BROKER_PRINCIPAL as BROKER_PRINCIPAL
 from strongbox.roles.common import programs
-from strongbox.roles.common.brokers import BROKER_PRINCIPAL as BROKER_PRINCIPAL
 from strongbox.roles.common.java_host import JavaHost, Store, unmounted
 
 PROVIDER = "org.apache.kafka.common.config.provider.DirectoryConfigProvider"
@@ -38,7 +38,7 @@ def identity(store: Store | None) -> dict[str, str]:
     """Return the keystore, truststore and password paths with which a host's programs connect to
     servers.
 
-    See `roles.common.brokers`.
+    See `protocol.bootstrap`.
     """
     return {kind: getattr(store, kind, "") for kind in ("keystore", "truststore", "password")}
 

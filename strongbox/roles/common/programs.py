@@ -13,7 +13,7 @@ from dataclasses import dataclass
 from functools import cache
 from pathlib import Path
 
-from strongbox.roles.common.run_name import RUN_VARIABLE, run_name
+from strongbox.protocol.run_name import RUN_VARIABLE, run_name
 
 _PROJECT = Path(__file__).parents[3]
 

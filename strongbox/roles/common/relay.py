@@ -1,7 +1,7 @@
 """Relays Kafka requests from the operator's machine to the brokers, and their responses back.
 
 Runs on a broker, as root: ``python3 -I -c THIS QUESTION``, see `roles.common.programs`. QUESTION is
-that of `roles.common.brokers`. Frames come on stdin, by server: ``{"HOST:PORT": [FRAME, …]}`` in
+that of `protocol.bootstrap`. Frames come on stdin, by server: ``{"HOST:PORT": [FRAME, …]}`` in
 base64. The responses are printed in the same form, with an error text in place of a failed server's
 list.
 """
@@ -14,7 +14,7 @@ import sys
 from concurrent.futures import ThreadPoolExecutor
 from typing import Any
 
-from strongbox.roles.common.brokers import identified
+from strongbox.protocol.bootstrap import identified
 
 _AT_ONCE = 16
 

@@ -19,8 +19,8 @@ from pyinfra.api.exceptions import PyinfraError
 from pyinfra.api.state import BaseStateCallback
 
 from strongbox import version
+from strongbox.protocol.run_name import RUN_VARIABLE, run_name
 from strongbox.roles.common.operations import once
-from strongbox.roles.common.run_name import RUN_VARIABLE, run_name
 from strongbox.roles.common.systems import system_of, unserved
 
 KEEPALIVE_S = 30

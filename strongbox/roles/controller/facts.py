@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from strongbox.roles.common.frames import SeenQuorum
+from strongbox.protocol.kafka_api import SeenQuorum
 from strongbox.roles.common.kafka_node import Quorum
 from strongbox.roles.common.readings import Question, question
 from strongbox.roles.controller.files import ControllerHost

@@ -10,7 +10,7 @@ from pyinfra.api.command import StringCommand
 from pyinfra.api.exceptions import OperationError
 from pyinfra.api.operation import operation
 
-from strongbox.roles.common.frames import MIN_ISR, SeenQuorum
+from strongbox.protocol.kafka_api import MIN_ISR, SeenQuorum
 from strongbox.roles.common.jvm import listens_command
 from strongbox.roles.common.kafka_node import Quorum
 from strongbox.roles.common.lifecycle import Lifecycle, patiently

@@ -8,10 +8,10 @@ from collections.abc import Callable, Mapping
 from dataclasses import asdict
 from typing import Any, TypeVar
 
-from strongbox.roles.common import frames
+from strongbox.protocol import kafka_api
+from strongbox.protocol.kafka_api import FrameError
+from strongbox.protocol.zookeeper_api import READ
 from strongbox.roles.common.claims import Observed, counted
-from strongbox.roles.common.frames import FrameError
-from strongbox.roles.common.zookeeper_frames import READ
 from strongbox.roles.evidence.checking import Seen, check
 from strongbox.roles.evidence.model import CouldNotLook, Expected, ExpectedBroker, Judgement
 
@@ -40,9 +40,9 @@ def talks(declared: Expected) -> dict[str, Any] | None:
     if broker is None:
         return None
     requests = (
-        frames.describe_configs(frames.BROKER, str(broker.id)),
-        frames.describe_configs(frames.BROKER_LOGGER, str(broker.id)),
-        frames.describe_acls(),
+        kafka_api.describe_configs(kafka_api.BROKER, str(broker.id)),
+        kafka_api.describe_configs(kafka_api.BROKER_LOGGER, str(broker.id)),
+        kafka_api.describe_acls(),
     )
     return {
         "name": broker.hostname,
@@ -108,7 +108,7 @@ def level(logger: str, levels: Mapping[str, str]) -> str:
 )  # fmt: skip
 def loggers(declared: Expected, seen: Seen) -> Judgement:
     levels = _broker(declared).levels
-    findings, broker_loggers = [], _told(declared, seen, 1, frames.configs)
+    findings, broker_loggers = [], _told(declared, seen, 1, kafka_api.configs)
     for item in broker_loggers:
         limit = level(item.name, levels)
         if _LEVELS.index(item.value or "OFF") > _LEVELS.index(limit):
@@ -127,7 +127,7 @@ def loggers(declared: Expected, seen: Seen) -> Judgement:
     "PCI 10.2.1.4", "164.312(b)", "AU-12", where=lambda declared: declared.broker,
 )  # fmt: skip
 def audit(declared: Expected, seen: Seen) -> Judgement:
-    levels = {item.name: item.value for item in _told(declared, seen, 1, frames.configs)}
+    levels = {item.name: item.value for item in _told(declared, seen, 1, kafka_api.configs)}
     audit_level = levels.get(_AUDIT)
     if audit_level is None:
         raise CouldNotLook(
@@ -153,7 +153,7 @@ def audit(declared: Expected, seen: Seen) -> Judgement:
 )  # fmt: skip
 def settings(declared: Expected, seen: Seen) -> Judgement:
     properties = _broker(declared).properties
-    configs = _told(declared, seen, 0, frames.configs)
+    configs = _told(declared, seen, 0, kafka_api.configs)
 
     def is_as_in_file(name: str, value: str | None) -> bool:
         """Return whether a dynamic setting only repeats its value in server.properties.
@@ -169,7 +169,7 @@ def settings(declared: Expected, seen: Seen) -> Judgement:
         f"{config.name} was changed at run time: remove the override with kafka-configs "
         "--delete-config"
         for config in configs
-        if config.source in frames.DYNAMIC
+        if config.source in kafka_api.DYNAMIC
         and _SECURITY.fullmatch(config.name)
         and not is_as_in_file(config.name, config.value)
     ]
@@ -183,7 +183,7 @@ def settings(declared: Expected, seen: Seen) -> Judgement:
     "PCI 7.3.3", "164.312(a)(1)", "AC-3", "AC-6", where=lambda declared: declared.broker,
 )  # fmt: skip
 def acls(declared: Expected, seen: Seen) -> Judgement:
-    broker_acls = _told(declared, seen, 2, frames.acls)
+    broker_acls = _told(declared, seen, 2, kafka_api.acls)
     findings = {
         f"an ACL on {acl.name} allows all principals (User:*)"
         for acl in broker_acls

@@ -23,8 +23,8 @@ import zlib
 from contextlib import suppress
 from typing import Any
 
-from strongbox.roles.common.brokers import Ask, active, cluster, first_answer
-from strongbox.roles.common.frames import (
+from strongbox.protocol.bootstrap import Ask, active, cluster, first_answer
+from strongbox.protocol.kafka_api import (
     MIN_ISR,
     OF_TOPIC,
     TOPIC,

@@ -1,7 +1,7 @@
 """Reports the largest topics on a broker's disks, with their retention settings.
 
 Runs on the broker's host, even if Kafka is down there: ``python3 -I -c THIS QUESTION FOLDER…``, see
-`roles.common.programs`. QUESTION is as for `roles.common.brokers`; any broker can supply the
+`roles.common.programs`. QUESTION is as for `protocol.bootstrap`; any broker can supply the
 topics' settings. Prints one line of JSON: a list of name, bytes and settings.
 """
 
@@ -15,8 +15,8 @@ from contextlib import suppress
 from pathlib import Path
 from typing import Any
 
-from strongbox.roles.common.brokers import first_answer
-from strongbox.roles.common.frames import TOPIC, FrameError, configs_of, describe_configs
+from strongbox.protocol.bootstrap import first_answer
+from strongbox.protocol.kafka_api import TOPIC, FrameError, configs_of, describe_configs
 
 _MOST = 3
 _KEPT = ("cleanup.policy", "retention.ms", "retention.bytes")

@@ -1,7 +1,7 @@
 """Estimates how much data a stopped broker must replicate, and reports its free disk space.
 
 Runs on that broker's host: ``python3 -I -c THIS QUESTION FOLDER…``, see `roles.common.programs`.
-QUESTION is as for `roles.common.brokers`. Prints one line of JSON: ``free``, the free bytes of all
+QUESTION is as for `protocol.bootstrap`. Prints one line of JSON: ``free``, the free bytes of all
 its disks, and ``topics``, the bytes per topic of the partitions that it lacks; or ``problem``, if
 no broker answered. Partitions that it still has are not counted: sizes do not show how far they
 lag, as each broker rolls, compacts and deletes segments at its own times.
@@ -16,8 +16,8 @@ from collections import Counter
 from pathlib import Path
 from typing import Any
 
-from strongbox.roles.common.brokers import cluster, first_answer, identified
-from strongbox.roles.common.frames import FrameError, describe_log_dirs, folders
+from strongbox.protocol.bootstrap import cluster, first_answer, identified
+from strongbox.protocol.kafka_api import FrameError, describe_log_dirs, folders
 
 Partition = tuple[str, int]
 

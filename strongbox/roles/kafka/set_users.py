@@ -20,16 +20,10 @@ import time
 from collections.abc import Iterable, Mapping, Sequence
 from typing import Any
 
-from strongbox.roles.common.brokers import PATIENCE_S, identified
-from strongbox.roles.common.frames import (
-    FrameError,
-    Salted,
-    Slot,
-    alter_users,
-    users,
-)
-from strongbox.roles.common.peer import context, conversation, trust
-from strongbox.roles.common.scram import REFUSED, log_in_as, salted
+from strongbox.protocol.bootstrap import PATIENCE_S, identified
+from strongbox.protocol.connection import context, conversation, trust
+from strongbox.protocol.kafka_api import FrameError, Salted, Slot, alter_users, users
+from strongbox.protocol.scram import REFUSED, log_in_as, salted
 
 _SETTLES_S, _PAUSE_S = 60.0, 0.2
 _ITERATIONS = 16384  # Kafka's maximum

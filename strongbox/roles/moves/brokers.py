@@ -8,8 +8,8 @@ from collections.abc import Callable, Collection, Iterable, Iterator, Mapping, S
 from dataclasses import dataclass, field
 from typing import Any, TypeVar
 
-from strongbox.roles.common.brokers import TRIED
-from strongbox.roles.common.frames import (
+from strongbox.protocol.bootstrap import TRIED
+from strongbox.protocol.kafka_api import (
     ALTER_CONFIGS,
     BROKER,
     BROKERS,

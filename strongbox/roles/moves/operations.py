@@ -14,8 +14,8 @@ from pyinfra.api.command import FunctionCommand, StringCommand
 from pyinfra.api.exceptions import OperationError
 from pyinfra.api.operation import operation
 
+from strongbox.protocol.kafka_api import FrameError
 from strongbox.roles.common import programs
-from strongbox.roles.common.frames import FrameError
 from strongbox.roles.common.operations import (
     Commands,
     Unanswered,

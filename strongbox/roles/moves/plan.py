@@ -9,7 +9,7 @@ from dataclasses import dataclass
 from types import MappingProxyType
 from typing import NamedTuple
 
-from strongbox.roles.common.frames import Folder
+from strongbox.protocol.kafka_api import Folder
 
 # An imbalance below this fraction of a broker's share, or these bytes, is not worth copying for.
 TOLERATED, LITTLE = 0.1, 16 << 20

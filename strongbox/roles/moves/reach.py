@@ -9,8 +9,8 @@ from functools import partial
 
 import gevent
 
-from strongbox.roles.common.brokers import TRIED
-from strongbox.roles.common.frames import (
+from strongbox.protocol.bootstrap import TRIED
+from strongbox.protocol.kafka_api import (
     CREATE_TOPICS,
     DELAY,
     Api,

@@ -10,7 +10,7 @@ from typing import TypeVar
 import gevent
 
 from strongbox.operator_io.text import few
-from strongbox.roles.common.frames import (
+from strongbox.protocol.kafka_api import (
     Ask,
     FrameError,
     describe_cluster,

@@ -31,14 +31,9 @@ from io import TextIOWrapper
 from pathlib import Path
 from typing import TypeVar, cast
 
-from strongbox.roles.common.frames import (
-    HEARTBEAT,
-    FrameError,
-    describe_cluster,
-    metadata,
-)
-from strongbox.roles.common.peer import PARTIAL_CHAIN, ask_over, in_memory
-from strongbox.roles.common.scram import REFUSED, log_in_as, log_in_by
+from strongbox.protocol.connection import PARTIAL_CHAIN, ask_over, in_memory
+from strongbox.protocol.kafka_api import HEARTBEAT, FrameError, describe_cluster, metadata
+from strongbox.protocol.scram import REFUSED, log_in_as, log_in_by
 from strongbox.roles.tls.check_key_exchange import check_runtime, is_hybrid_only, python_refused
 from strongbox.roles.tls.client_settings import for_java, of_librdkafka, settings_in
 from strongbox.roles.tls.token_claims import (

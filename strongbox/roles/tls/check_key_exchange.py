@@ -9,12 +9,7 @@ import shutil
 import socket
 import ssl
 
-from strongbox.roles.common.client_hello import (
-    ALL_GROUPS,
-    CLASSICAL_GROUPS,
-    HYBRID_GROUPS,
-    selected_group,
-)
+from strongbox.protocol.tls_hello import ALL_GROUPS, CLASSICAL_GROUPS, HYBRID_GROUPS, selected_group
 from strongbox.roles.common.host.key_exchange import program_offers_hybrid
 from strongbox.roles.tls.tokens import Problem
 

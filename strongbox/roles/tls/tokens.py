@@ -17,9 +17,9 @@ from urllib.error import HTTPError, URLError
 from urllib.parse import urlencode, urlsplit
 from urllib.request import Request, urlopen
 
-from strongbox.roles.common.frames import AUTHENTICATE, Ask, FrameError
-from strongbox.roles.common.peer import PARTIAL_CHAIN
-from strongbox.roles.common.scram import REFUSED, log_in_by
+from strongbox.protocol.connection import PARTIAL_CHAIN
+from strongbox.protocol.kafka_api import AUTHENTICATE, Ask, FrameError
+from strongbox.protocol.scram import REFUSED, log_in_by
 
 MECHANISM = "OAUTHBEARER"
 _PROVIDER_S = 20

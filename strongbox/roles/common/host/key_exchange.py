@@ -15,7 +15,7 @@ import time
 from contextlib import suppress
 from dataclasses import dataclass
 
-from strongbox.roles.common.client_hello import has_hybrid_group, read_tls_record
+from strongbox.protocol.tls_hello import has_hybrid_group, read_tls_record
 
 #: Files that HybridTls.java creates in the unit's runtime directory.
 OFFERED, REQUIRED = "hybrid-offered", "hybrid-required-"

@@ -7,7 +7,7 @@ import os
 from http.client import HTTPException, HTTPSConnection
 from typing import Any
 
-from strongbox.roles.common.peer import context, trust
+from strongbox.protocol.connection import context, trust
 
 
 class Caller:

@@ -7,8 +7,8 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import Any
 
+from strongbox.protocol.kafka_api import SeenQuorum
 from strongbox.roles.common.ask_quorum import look
-from strongbox.roles.common.frames import SeenQuorum
 from strongbox.roles.common.host.service import Service, service
 from strongbox.roles.common.host.system import lines, within
 

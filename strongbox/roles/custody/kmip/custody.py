@@ -25,7 +25,7 @@ from cryptography import x509
 from cryptography.exceptions import InvalidTag
 from cryptography.hazmat.primitives.ciphers.aead import AESGCM
 
-from strongbox.roles.common.peer import in_memory
+from strongbox.protocol.connection import in_memory
 from strongbox.roles.custody import checks
 from strongbox.roles.custody.kmip import wire
 from strongbox.roles.custody.kmip.wire import Attributes, KmipClient, Operation

@@ -96,7 +96,7 @@ class Kmip(Custodian):
     def at_boot(self, cluster: str, host: str, imds: str) -> AtBoot | None:
         return AtBoot(
             scheme=Kmip.SCHEME,
-            modules=(*modules("kmip.custody", "kmip.wire"), "strongbox.roles.common.peer"),
+            modules=(*modules("kmip.custody", "kmip.wire"), "strongbox.protocol.connection"),
             settings={
                 "servers": self.kmip_servers,
                 "ca": self.certificates("kmip_ca_file"),

@@ -34,14 +34,9 @@ from concurrent.futures import ThreadPoolExecutor
 from contextlib import suppress
 from typing import Any
 
-from strongbox.roles.common.client_hello import (
-    ALL_GROUPS,
-    CLASSICAL_GROUPS,
-    HYBRID_GROUPS,
-    selected_group,
-)
-from strongbox.roles.common.client_hello import greeting as greeting
-from strongbox.roles.common.peer import context, in_memory
+from strongbox.protocol.connection import context, in_memory
+from strongbox.protocol.tls_hello import ALL_GROUPS, CLASSICAL_GROUPS, HYBRID_GROUPS, selected_group
+from strongbox.protocol.tls_hello import greeting as greeting
 
 # Allows for a busy host. Others accept or reject a client at once.
 PATIENCE_S = 20.0

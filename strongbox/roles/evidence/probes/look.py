@@ -22,6 +22,15 @@ from functools import partial
 from pathlib import Path
 from typing import Any
 
+from strongbox.protocol.connection import context, conversation
+from strongbox.protocol.zookeeper_api import (
+    END_OF_SESSION,
+    ZOOKEEPER_SESSION,
+    children,
+    grants,
+    node_acl,
+    node_children,
+)
 from strongbox.roles.common.host.paths import has_acl, named, path_state, regular
 from strongbox.roles.common.host.service import (
     RENEWED,
@@ -29,15 +38,6 @@ from strongbox.roles.common.host.service import (
     started_with,
     stores_digest,
     unit_state,
-)
-from strongbox.roles.common.peer import context, conversation
-from strongbox.roles.common.zookeeper_frames import (
-    END_OF_SESSION,
-    ZOOKEEPER_SESSION,
-    children,
-    grants,
-    node_acl,
-    node_children,
 )
 
 _PATIENCE_S = 20.0  # allows for a busy service

@@ -22,12 +22,7 @@ from collections.abc import Callable, Iterable
 from concurrent.futures import ThreadPoolExecutor
 from typing import Any, NamedTuple
 
-from strongbox.roles.common.client_hello import (
-    ALL_GROUPS,
-    CLASSICAL_GROUPS,
-    greeting,
-    read_tls_record,
-)
+from strongbox.protocol.tls_hello import ALL_GROUPS, CLASSICAL_GROUPS, greeting, read_tls_record
 
 # Numbers and names: https://www.iana.org/assignments/tls-parameters.
 SUITES_13 = {

@@ -7,9 +7,9 @@ from dataclasses import dataclass
 from datetime import date
 from pathlib import Path
 
+from strongbox.protocol.connection import context, conversation
 from strongbox.roles.common.host.service import Service, service, unit_state
 from strongbox.roles.common.host.system import lines
-from strongbox.roles.common.peer import context, conversation
 
 _ANSWERS_S = 5.0
 

@@ -13,7 +13,7 @@ import json
 import sys
 from typing import Any
 
-from strongbox.roles.common.peer import in_memory
+from strongbox.protocol.connection import in_memory
 
 
 def main() -> None:

@@ -10,7 +10,7 @@ import struct
 from dataclasses import dataclass
 from typing import Any
 
-from strongbox.roles.common.codec import FrameError, Reader, packed, table
+from strongbox.protocol.codec import FrameError, Reader, packed, table
 
 # the request that opens a session
 ZOOKEEPER_SESSION = struct.pack(">iqiqi16sB", 0, 0, 10_000, 0, 16, b"", 0)

@@ -13,8 +13,9 @@ from contextlib import AbstractContextManager
 from dataclasses import replace
 from typing import Any, TypeVar
 
-from strongbox.roles.common.frames import Ask as Ask  # re-exported
-from strongbox.roles.common.frames import (
+from strongbox.protocol.connection import context, conversation, trust
+from strongbox.protocol.kafka_api import Ask as Ask  # re-exported
+from strongbox.protocol.kafka_api import (
     FrameError,
     Metadata,
     SeenQuorum,
@@ -25,7 +26,6 @@ from strongbox.roles.common.frames import (
     on_disk,
     quorum,
 )
-from strongbox.roles.common.peer import context, conversation, trust
 
 BROKER_PRINCIPAL = "broker@cluster"
 PATIENCE_S = 30.0

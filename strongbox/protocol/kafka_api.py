@@ -15,9 +15,9 @@ from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass, field
 from typing import Any, NamedTuple
 
-from strongbox.roles.common.codec import FrameError as FrameError  # re-exported
-from strongbox.roles.common.codec import Reader, packed, table
-from strongbox.roles.common.run_name import run_name
+from strongbox.protocol.codec import FrameError as FrameError  # re-exported
+from strongbox.protocol.codec import Reader, packed, table
+from strongbox.protocol.run_name import run_name
 
 TOPIC, BROKER, BROKER_LOGGER = 2, 4, 8  # kinds of Kafka's config resources
 UNKNOWN_TOPIC = 3  # an error code

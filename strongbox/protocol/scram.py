@@ -8,7 +8,7 @@ import hmac
 import re
 import secrets
 
-from strongbox.roles.common.frames import AUTHENTICATE, HANDSHAKE, Ask, FrameError
+from strongbox.protocol.kafka_api import AUTHENTICATE, HANDSHAKE, Ask, FrameError
 
 REFUSED = 58  # SASL_AUTHENTICATION_FAILED
 _LEAST = 4096  # iterations; with fewer, a fake broker could guess the password
