@@ -16,12 +16,12 @@ from lab.state import USER, Lab
 from strongbox.declared.cluster import Cluster
 from strongbox.roles.common.java_host import stores_digest_command
 from strongbox.roles.common.plan import ManagedDirectory, ManagedFile
-from strongbox.roles.common.systems import DEBIAN
 from strongbox.roles.tls import stores
 from strongbox.roles.tls.operations import MODE as STORE_MODE
 from strongbox.roles.tls.reading import wanted_stores
 from strongbox.roles.zookeeper.files import four_letter_command
 from strongbox.site import HostSite, site
+from strongbox.system.distros import DEBIAN
 
 _USAGES = {
     ExtendedKeyUsageOID.SERVER_AUTH: "TLS Web Server Authentication",

@@ -11,7 +11,6 @@ from typing import Any
 
 from strongbox.declared.cluster import Cluster, Node
 from strongbox.operator_io.text import decode
-from strongbox.roles.common.archive import ArchiveError, resolve
 from strongbox.roles.common.settings import SettingsError
 from strongbox.roles.connect.files import USER, Worker
 from strongbox.roles.connectors import mirrors
@@ -32,6 +31,7 @@ from strongbox.roles.tls.manifest import Manifest
 from strongbox.roles.tls.operations import keyring
 from strongbox.site import parts
 from strongbox.site.messages import ApplicationMessages, record_signing_key
+from strongbox.system.archive import ArchiveError, resolve
 
 
 def worker(cluster: Cluster, node: Node) -> Worker:

@@ -13,7 +13,6 @@ from strongbox.roles.access.oidc_check import OidcApplications
 from strongbox.roles.access.part import Access
 from strongbox.roles.audit.assets import SiemAssets
 from strongbox.roles.audit.part import Audit
-from strongbox.roles.common.archive import Archive
 from strongbox.roles.common.assets import Listing, collect
 from strongbox.roles.common.claims import RoleClaim
 from strongbox.roles.common.cryptoperiods import Cryptoperiods
@@ -67,6 +66,7 @@ from strongbox.roles.zookeeper.files import ZookeeperHost
 from strongbox.site import connect, connectors, controller, kafka, parts, zookeeper
 from strongbox.site.java import NewJava
 from strongbox.site.key_exchange import HybridKeyExchange
+from strongbox.system.archive import Archive
 
 Managed = Sequence[ManagedDirectory | ManagedFile]
 T = TypeVar("T")

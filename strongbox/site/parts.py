@@ -12,8 +12,6 @@ from typing import Any, Literal
 from strongbox.declared.cluster import Cluster, Node
 from strongbox.roles.adoption.plan import Phase as Adoption
 from strongbox.roles.audit import files as audit_files
-from strongbox.roles.common import archive as archives
-from strongbox.roles.common.archive import Archive, ArchiveError
 from strongbox.roles.common.java_host import Folders, Recorded, UnitGuard
 from strongbox.roles.common.kafka_node import Ensemble, Quorum
 from strongbox.roles.common.settings import SettingsError
@@ -49,6 +47,8 @@ from strongbox.roles.tls.external import ExternalError
 from strongbox.roles.tls.identities import IdentityError
 from strongbox.roles.volumes import files as volumes_files
 from strongbox.roles.volumes.files import VolumesHost
+from strongbox.system import archive as archives
+from strongbox.system.archive import Archive, ArchiveError
 
 _OF_WORKERS = (
     f"{PRINCIPAL} is the principal of the Kafka Connect workers, and can make them run any "

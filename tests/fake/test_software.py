@@ -2,8 +2,8 @@
 
 import pytest
 
-from strongbox.roles.common.archive import Archive
 from strongbox.roles.common.plan import Kind, PathState
+from strongbox.system.archive import Archive
 from tests.answers import answer
 
 ARCHIVE = Archive("https://mirror.example/kafka.tgz", "0" * 128)

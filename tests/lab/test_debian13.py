@@ -8,8 +8,8 @@ from collections.abc import Iterator
 import pytest
 
 from strongbox.roles.common.facts import HostBaseState
-from strongbox.roles.common.systems import DEBIAN
 from strongbox.roles.volumes.boot import files
+from strongbox.system.distros import DEBIAN
 from tests.examples import takes_long
 from tests.lab import outage
 from tests.lab.test_verify import VERIFY, answers

@@ -9,7 +9,11 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from strongbox.roles.common.archive import (
+from strongbox.roles.common.operations import _CURL, _UNPACK
+from strongbox.roles.common.settings import SettingsError
+from strongbox.roles.kafka.settings import KafkaSettings
+from strongbox.roles.zookeeper.settings import ZookeeperSettings
+from strongbox.system.archive import (
     Archive,
     ArchiveError,
     check_local,
@@ -17,10 +21,6 @@ from strongbox.roles.common.archive import (
     parse_sha512,
     resolve,
 )
-from strongbox.roles.common.operations import _CURL, _UNPACK
-from strongbox.roles.common.settings import SettingsError
-from strongbox.roles.kafka.settings import KafkaSettings
-from strongbox.roles.zookeeper.settings import ZookeeperSettings
 from tests.speed import HANGS_S
 
 DIGEST = hashlib.sha512(b"archive").hexdigest()

@@ -10,9 +10,9 @@ from hashlib import sha256
 
 import pytest
 
-from strongbox.roles.common import packages
 from strongbox.roles.common.facts import HostBaseState, UnknownPackages
-from strongbox.roles.common.packages import Apt, Dnf
+from strongbox.system import package_managers
+from strongbox.system.package_managers import Apt, Dnf
 from tests.rpms import repository
 
 
@@ -302,6 +302,6 @@ def test_a_later_update_hides_no_missing_one_for_security(monkeypatch):
             return line.format("libssl3") + line.format("tzdata")
         return _VERSIONS if words[-1] == "tzdata" else "release a=jammy-security"
 
-    monkeypatch.setattr(packages, "said", said)
-    found = packages.Apt().updates("/no/java")
+    monkeypatch.setattr(package_managers, "said", said)
+    found = package_managers.Apt().updates("/no/java")
     assert (found["packages"], found["security"]) == (["libssl3", "tzdata"], ["libssl3"])

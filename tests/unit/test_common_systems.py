@@ -12,7 +12,6 @@ from pyinfra.api.exceptions import OperationError
 
 from strongbox.declared.cluster import Declared, load
 from strongbox.roles.common import operations, session
-from strongbox.roles.common.systems import SYSTEMS, Need, system_of
 from strongbox.roles.hardening.facts import kernel_question
 from strongbox.roles.hardening.files import not_restarted
 from strongbox.roles.hardening.operations import protected_memory
@@ -20,6 +19,7 @@ from strongbox.roles.hardening.plan import steps
 from strongbox.roles.hardening.settings import HardeningSettings
 from strongbox.roles.kafka import files as kafka
 from strongbox.site import site
+from strongbox.system.distros import SYSTEMS, Need, system_of
 from tests.answers import answer
 from tests.unit.test_hardening_plan import RIGHT
 from tests.unit.test_kafka_operations import NAMES, Run

@@ -11,11 +11,11 @@ from contextlib import contextmanager
 
 import pytest
 
-from strongbox.roles.common.archive import LISTING
 from strongbox.roles.common.host.paths import path_state
 from strongbox.roles.common.plan import Kind, PathState
 from strongbox.roles.evidence.facts import Probe
 from strongbox.roles.evidence.probes import look
+from strongbox.system.archive import LISTING
 
 ROOT = os.geteuid() == 0
 # user::rw- user:nobody:r-- group::r-- mask::r-- other::---

@@ -9,11 +9,11 @@ from pathlib import Path
 import pytest
 
 from strongbox.operator_io.errors import OperatorError
-from strongbox.roles.common.packages import Apt
 from strongbox.roles.hardening import heap
 from strongbox.roles.hardening.files import HardenedHost
 from strongbox.roles.hardening.heap import Process, check, named
 from strongbox.roles.hardening.settings import HardeningSettings
+from strongbox.system.package_managers import Apt
 
 NODE = HardenedHost(
     settings=HardeningSettings(),

@@ -2,9 +2,9 @@
 
 import pytest
 
-from strongbox.roles.common.archive import Archive, ArchiveError
 from strongbox.roles.common.faults import KNOWN, opened
 from strongbox.roles.kafka.releases import KAFKA_3, KAFKA_4, faults, release_of
+from strongbox.system.archive import Archive, ArchiveError
 
 URL = "https://mirror.example/kafka"
 OPEN = (

@@ -6,12 +6,12 @@ from types import SimpleNamespace
 from unittest.mock import MagicMock
 
 from strongbox.declared.cluster import Declared, load
-from strongbox.roles.common.systems import SYSTEMS
 from strongbox.roles.custody.settings import CUSTODIANS
 from strongbox.roles.hardening import heap
 from strongbox.roles.metrics import files as metrics
 from strongbox.roles.volumes.boot import files as boot
 from strongbox.site.hosts import site
+from strongbox.system.distros import SYSTEMS
 
 PAGE = Path(__file__).resolve().parents[2] / "docs/reach-hosts.md"
 HOST = {

@@ -8,7 +8,6 @@ from pyrage import x25519
 
 from strongbox.declared.cluster import Declared, load
 from strongbox.roles.access import revocations
-from strongbox.roles.common.archive import record
 from strongbox.roles.common.settings import SettingsError
 from strongbox.roles.messages import signing_keys
 from strongbox.roles.tls import identities, leaf
@@ -16,6 +15,7 @@ from strongbox.roles.tls.leaf import AuthorityName
 from strongbox.site import fleet, name_problem, site, user_problems
 from strongbox.site.connect import operators
 from strongbox.site.connectors import configs, plugin_problems, plugins, questions
+from strongbox.system.archive import record
 from tests.unit.tls_support import YEAR, make_cluster
 
 SOURCE = {"class": "a.Source", "produces": ["shop.*"]}

@@ -18,9 +18,9 @@ from strongbox.roles.common.claims import Check, RoleClaim, switched_off
 from strongbox.roles.common.part import Part
 from strongbox.roles.common.plan import ManagedDirectory, ManagedFile
 from strongbox.roles.common.readings import Question
-from strongbox.roles.common.systems import Need
 from strongbox.roles.tls import leaf
 from strongbox.roles.tls.certificates import Store
+from strongbox.system.distros import Need
 
 WRITTEN = Check(
     "audit.written",

@@ -22,8 +22,8 @@ from pyinfra.api.facts import FactBase
 from typing_extensions import override
 
 from strongbox.roles.common import programs
-from strongbox.roles.common.archive import SOFTWARE
 from strongbox.roles.common.facts import END, complete, shell_words
+from strongbox.system.archive import SOFTWARE
 
 T = TypeVar("T")
 _PROGRAM = Path(__file__).parent / "host/answers.py"

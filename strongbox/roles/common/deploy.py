@@ -5,9 +5,9 @@ from __future__ import annotations
 from collections.abc import Sequence
 from dataclasses import dataclass
 
-from strongbox.roles.common.archive import Archive
 from strongbox.roles.common.operations import host_base, installed_archive, managed_paths
 from strongbox.roles.common.plan import ManagedDirectory
+from strongbox.system.archive import Archive
 
 
 @dataclass(frozen=True)

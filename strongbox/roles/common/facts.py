@@ -15,7 +15,7 @@ from pyinfra.api.exceptions import FactProcessError
 from pyinfra.api.facts import FactBase
 from typing_extensions import override
 
-from strongbox.roles.common.packages import Manager
+from strongbox.system.package_managers import Manager
 
 T = TypeVar("T")
 Missing = tuple[tuple[str, ...], tuple[str, ...]]  # packages and accounts

@@ -18,7 +18,7 @@ from dataclasses import dataclass, field
 from typing import Literal
 
 from strongbox.roles.common.host.key_exchange import Clients, Process
-from strongbox.roles.common.systems import HYBRID_JAVA
+from strongbox.system.distros import HYBRID_JAVA
 
 KeyExchange = Literal["any", "hybrid"]
 _HELP = "see `strongbox help key-exchange`"

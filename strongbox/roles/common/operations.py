@@ -29,12 +29,6 @@ from pyinfra.context import ctx_inventory
 
 from strongbox.compat.arguments import formerly
 from strongbox.operator_io.mask_secrets import mask
-from strongbox.roles.common.archive import (
-    ZOOKEEPER,
-    Archive,
-    ArchiveError,
-    check_local,
-)
 from strongbox.roles.common.facts import HostBaseState, Missing, UnknownPackages
 from strongbox.roles.common.host.paths import path_states
 from strongbox.roles.common.host.texts import properties, texts
@@ -57,7 +51,8 @@ from strongbox.roles.common.readings import (
     recall,
     remembered,
 )
-from strongbox.roles.common.systems import System, system_of, unserved
+from strongbox.system.archive import ZOOKEEPER, Archive, ArchiveError, check_local
+from strongbox.system.distros import System, system_of, unserved
 
 T = TypeVar("T")
 Commands = Generator[StringCommand | FunctionCommand | FileUploadCommand, None, None]

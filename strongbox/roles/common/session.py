@@ -21,7 +21,7 @@ from pyinfra.api.state import BaseStateCallback
 from strongbox import version
 from strongbox.protocol.run_name import RUN_VARIABLE, run_name
 from strongbox.roles.common.operations import once
-from strongbox.roles.common.systems import system_of, unserved
+from strongbox.system.distros import system_of, unserved
 
 KEEPALIVE_S = 30
 # A host whose kernel has acknowledged nothing for this long is lost. Otherwise the run would wait

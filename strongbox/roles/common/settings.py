@@ -31,7 +31,7 @@ from pydantic.fields import FieldInfo
 
 from strongbox.operator_io.errors import OperatorError
 from strongbox.roles.common.aliases import both_given, names_of, respell
-from strongbox.roles.common.systems import Need
+from strongbox.system.distros import Need
 
 CLUSTER_NAME = re.compile(r"[a-z][a-z0-9-]{0,29}")
 HOSTNAME = re.compile(

@@ -6,7 +6,6 @@ from collections.abc import Sequence
 from dataclasses import dataclass, field
 from pathlib import Path
 
-from strongbox.roles.common.archive import SOFTWARE
 from strongbox.roles.common.java_host import (
     Folders,
     JavaHost,
@@ -19,6 +18,7 @@ from strongbox.roles.common.kafka_node import PROVIDER, TLS13
 from strongbox.roles.common.plan import ManagedDirectory, ManagedFile
 from strongbox.roles.connect.operators import LIST, Operators
 from strongbox.roles.connect.settings import ConnectSettings
+from strongbox.system.archive import SOFTWARE
 
 USER = ConnectSettings.unit
 #: The Kafka principal that all workers share.

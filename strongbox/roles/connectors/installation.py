@@ -9,7 +9,6 @@ from pyinfra.api.command import StringCommand
 from pyinfra.api.operation import operation
 
 from strongbox.operator_io.text import few
-from strongbox.roles.common.archive import Archive
 from strongbox.roles.common.operations import Commands, changing, known, observed, once, refuse
 from strongbox.roles.common.plan import Kind
 from strongbox.roles.common.readings import question
@@ -18,6 +17,7 @@ from strongbox.roles.connectors.host.libs import classes_in, configured_libs
 from strongbox.roles.connectors.host.unpack import layout
 from strongbox.roles.connectors.linkage import missing_classes
 from strongbox.roles.connectors.plugins import Converter, PluginArchive
+from strongbox.system.archive import Archive
 
 _UNIT = f"/etc/systemd/system/{USER}.service"
 

@@ -17,8 +17,8 @@ from pathlib import Path
 from typing_extensions import override
 
 from strongbox.roles.common import programs
-from strongbox.roles.common.archive import Archive
 from strongbox.roles.connect.files import PLUGINS
+from strongbox.system.archive import Archive
 
 _HERE = Path(__file__).parent
 _UNPACKS_S = 600

@@ -13,12 +13,12 @@ from pyinfra.api.command import QuoteString, StringCommand
 from typing_extensions import TypedDict, override
 
 from strongbox.roles.common import programs
-from strongbox.roles.common.archive import SOFTWARE, record
 from strongbox.roles.common.facts import END, Fact
 from strongbox.roles.common.plan import ManagedDirectory
 from strongbox.roles.evidence import broker_checks
 from strongbox.roles.evidence.judge import Target
 from strongbox.roles.evidence.model import CouldNotLook, Expected
+from strongbox.system.archive import SOFTWARE, record
 
 _PROBES = Path(__file__).parent / "probes"
 _AS_DECLARED = (

@@ -4,11 +4,11 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 
-from strongbox.roles.common.archive import SOFTWARE
 from strongbox.roles.common.claims import Observed
 from strongbox.roles.common.plan import Kind, ManagedDirectory, ManagedFile, PathState
 from strongbox.roles.evidence.checking import Judge, Seen, check, read, several
 from strongbox.roles.evidence.model import CouldNotLook, Expected, Judgement
+from strongbox.system.archive import SOFTWARE
 
 Managed = ManagedDirectory | ManagedFile
 

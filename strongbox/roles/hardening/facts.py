@@ -8,7 +8,6 @@ from collections.abc import Sequence
 
 from pyinfra.api.command import StringCommand
 
-from strongbox.roles.common.archive import SOFTWARE
 from strongbox.roles.common.facts import shell_words
 from strongbox.roles.common.operations import system
 from strongbox.roles.common.readings import Question, question
@@ -18,6 +17,7 @@ from strongbox.roles.hardening.host.heap import Process, heap
 from strongbox.roles.hardening.host.kernel import Kernel, kernel
 from strongbox.roles.hardening.host.loose import loose as loose_files
 from strongbox.roles.hardening.settings import HardeningSettings
+from strongbox.system.archive import SOFTWARE
 
 
 def kernel_question(settings: HardeningSettings, name: str = "") -> Question[Kernel]:

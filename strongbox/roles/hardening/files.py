@@ -9,9 +9,9 @@ from dataclasses import dataclass
 from pathlib import Path
 
 from strongbox.roles.common.plan import ManagedDirectory, ManagedFile
-from strongbox.roles.common.systems import System
 from strongbox.roles.hardening.plan import sysctl
 from strongbox.roles.hardening.settings import HardeningSettings
+from strongbox.system.distros import System
 
 # Named to sort last, because in systemd-sysctl the last file wins, and systemd-coredump ships one
 # too.

@@ -6,9 +6,9 @@ from collections.abc import Mapping
 from pathlib import Path
 
 from strongbox.operator_io.errors import OperatorError
-from strongbox.roles.common.systems import Need
 from strongbox.roles.hardening.files import HardenedHost
 from strongbox.roles.hardening.host.heap import Process
+from strongbox.system.distros import Need
 
 #: The debugger reads the memory of a JVM that forbids attaching. If it was installed for the dump,
 #: it is removed with it.

@@ -10,7 +10,6 @@ from pyinfra.api.exceptions import OperationError
 from pyinfra.api.operation import operation
 
 from strongbox.operator_io.errors import OperatorError
-from strongbox.roles.common.archive import LISTING, SOFTWARE, record
 from strongbox.roles.common.facts import shell_words
 from strongbox.roles.common.operations import (
     Commands,
@@ -41,6 +40,7 @@ from strongbox.roles.hardening.files import HardenedHost
 from strongbox.roles.hardening.host.kernel import Kernel
 from strongbox.roles.hardening.plan import Steps
 from strongbox.roles.hardening.settings import HardeningSettings
+from strongbox.system.archive import LISTING, SOFTWARE, record
 
 _DIE = 'die() { echo "$(uname -n): $1" >&2; exit 1; }; '
 

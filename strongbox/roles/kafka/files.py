@@ -16,13 +16,13 @@ from strongbox.roles.common.kafka_node import (
     rule,
 )
 from strongbox.roles.common.plan import ManagedDirectory, ManagedFile
-from strongbox.roles.common.systems import System
 from strongbox.roles.kafka import applications
 from strongbox.roles.kafka.layout import CLI, BrokerHost, directories
 from strongbox.roles.kafka.provider import MECHANISM
 from strongbox.roles.kafka.settings import Entrance
 from strongbox.roles.kafka.users import MECHANISMS
 from strongbox.roles.tls.application_proof import list_lines
+from strongbox.system.distros import System
 
 _SCRAM = "org.apache.kafka.common.security.scram.ScramLoginModule required;"
 # Forward secrecy and authenticated encryption only. ChaCha20 is ten times slower on Java 17.

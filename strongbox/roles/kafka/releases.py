@@ -8,9 +8,9 @@ from dataclasses import dataclass, field
 from typing import Literal
 
 from strongbox.roles.common import kafka_configs
-from strongbox.roles.common.archive import Archive, ArchiveError
 from strongbox.roles.common.faults import opened
 from strongbox.roles.kafka.tools import TOOLS, TOOLS_4, Tool
+from strongbox.system.archive import Archive, ArchiveError
 
 
 @dataclass(frozen=True)

@@ -8,11 +8,11 @@ from collections.abc import Sequence
 from dataclasses import dataclass
 from pathlib import Path
 
-from strongbox.roles.common.archive import Archive, resolve
 from strongbox.roles.common.java_host import templates
 from strongbox.roles.common.plan import ManagedDirectory, ManagedFile
-from strongbox.roles.common.systems import Need
 from strongbox.roles.metrics.settings import MetricsSettings
+from strongbox.system.archive import Archive, resolve
+from strongbox.system.distros import Need
 
 PACKAGES = (Need.EXPORTER, Need.BUS)
 PROGRAM = "/usr/bin/prometheus-node-exporter"

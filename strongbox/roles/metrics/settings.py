@@ -6,8 +6,8 @@ from typing import Annotated, ClassVar
 
 from pydantic import AfterValidator, Field
 
-from strongbox.roles.common.archive import check_digest, check_source
 from strongbox.roles.common.settings import Port, RoleSettings
+from strongbox.system.archive import check_digest, check_source
 
 
 class MetricsSettings(RoleSettings):

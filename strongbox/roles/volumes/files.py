@@ -9,7 +9,6 @@ from dataclasses import dataclass, field
 
 from strongbox.roles.common.cryptoperiods import Cryptoperiods
 from strongbox.roles.common.plan import ManagedDirectory, ManagedFile
-from strongbox.roles.common.systems import Need
 from strongbox.roles.custody.protocol import Custody, KeyContext
 from strongbox.roles.custody.records import Records
 from strongbox.roles.volumes import plan, scripts
@@ -18,6 +17,7 @@ from strongbox.roles.volumes.names import luks_uuid
 from strongbox.roles.volumes.pin import DECLARED
 from strongbox.roles.volumes.plan import MOUNT_OPTIONS, Wanted
 from strongbox.roles.volumes.settings import VolumesSettings
+from strongbox.system.distros import Need
 
 GUARD = "/usr/local/libexec/strongbox/guard"
 

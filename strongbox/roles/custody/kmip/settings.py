@@ -8,9 +8,9 @@ from typing import TYPE_CHECKING, ClassVar, Self
 
 from pydantic import Field, model_validator
 
-from strongbox.roles.common.systems import Need
 from strongbox.roles.custody.custodian import AtBoot, Custodian, modules, secret
 from strongbox.roles.custody.protocol import Custody
+from strongbox.system.distros import Need
 
 if TYPE_CHECKING:
     import ssl

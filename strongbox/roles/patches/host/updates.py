@@ -14,7 +14,7 @@ import subprocess
 import sys
 from pathlib import Path
 
-from strongbox.roles.common.packages import MANAGERS
+from strongbox.system.package_managers import MANAGERS
 
 _KERNELS = "/boot/vmlinuz-"
 # Numbers after the distribution's tag count minor releases and rebuilds of the same kernel flavour:

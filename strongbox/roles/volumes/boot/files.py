@@ -13,9 +13,9 @@ from pathlib import Path
 
 import strongbox
 from strongbox.roles.common.plan import Kind, ManagedDirectory, ManagedFile, PathState
-from strongbox.roles.common.systems import Need
 from strongbox.roles.custody.custodian import AtBoot
 from strongbox.roles.volumes import names
+from strongbox.system.distros import Need
 
 #: Needed to run `key_service.py` (python3-minimal has neither json nor http) and to open volumes.
 PACKAGES = (Need.PYTHON, Need.CERTIFICATES, Need.CRYPTSETUP, Need.CRYPTTAB)

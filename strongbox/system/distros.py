@@ -10,7 +10,7 @@ from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass, field, replace
 from enum import StrEnum
 
-from strongbox.roles.common.packages import MANAGERS, Manager
+from strongbox.system.package_managers import MANAGERS, Manager
 
 # Debian 13's package of a Java with hybrid key exchange.
 HYBRID_JAVA = "openjdk-25-jre-headless"

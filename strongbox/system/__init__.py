@@ -1,0 +1,1 @@
+"""Linux distributions, their package managers, and software archives."""
