@@ -20,9 +20,9 @@ from strongbox.cli.command import (
     inventory_argument,
     table,
 )
+from strongbox.compliance.checks import counted
 from strongbox.declared.cluster import FORMER_KEYS
 from strongbox.declared.inventory import read_cluster
-from strongbox.roles.common.claims import counted
 
 if TYPE_CHECKING:
     from strongbox.roles.evidence.history import History

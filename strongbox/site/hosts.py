@@ -8,14 +8,14 @@ from functools import cached_property, lru_cache, partial
 from pathlib import Path
 from typing import Any, Protocol, TypeVar
 
+from strongbox.compliance.checks import RoleClaim
+from strongbox.compliance.crypto_assets import Listing, collect
+from strongbox.compliance.cryptoperiods import Cryptoperiods
 from strongbox.declared.cluster import Cluster, Node
 from strongbox.roles.access.oidc_check import OidcApplications
 from strongbox.roles.access.part import Access
 from strongbox.roles.audit.assets import SiemAssets
 from strongbox.roles.audit.part import Audit
-from strongbox.roles.common.assets import Listing, collect
-from strongbox.roles.common.claims import RoleClaim
-from strongbox.roles.common.cryptoperiods import Cryptoperiods
 from strongbox.roles.common.deploy import HostBase
 from strongbox.roles.common.java_host import UnitGuard
 from strongbox.roles.common.kafka_node import Ensemble

@@ -8,9 +8,9 @@ import re
 from collections.abc import Callable, Mapping
 from pathlib import Path
 
+from strongbox.compliance import cryptoperiods
 from strongbox.declared.cluster import Cluster
 from strongbox.operator_io.text import decode
-from strongbox.roles.common import cryptoperiods
 from strongbox.roles.messages import files, signing_keys
 from strongbox.roles.messages.files import KEY_FILE
 from strongbox.roles.tls import client_bundle, identities, manifest

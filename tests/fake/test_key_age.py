@@ -7,9 +7,9 @@ import subprocess
 import pytest
 from pyrage import x25519
 
+from strongbox.compliance.cryptoperiods import today
 from strongbox.declared.cluster import load
 from strongbox.roles.audit.assets import SiemAssets
-from strongbox.roles.common.cryptoperiods import today
 from strongbox.roles.connectors.host import keep
 from strongbox.roles.evidence.model import Outcome
 from strongbox.roles.messages import signing_keys

@@ -11,7 +11,7 @@ from types import SimpleNamespace
 
 import pytest
 
-from strongbox.roles.common.cryptoperiods import today
+from strongbox.compliance.cryptoperiods import today
 from strongbox.roles.custody.assets import wrapping_keys
 from strongbox.roles.custody.records import Records
 from strongbox.roles.custody.settings import CustodySettings

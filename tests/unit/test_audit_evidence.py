@@ -9,6 +9,7 @@ from types import SimpleNamespace
 
 import pytest
 
+from strongbox.compliance.checks import CouldNotLook
 from strongbox.roles.audit import evidence
 from strongbox.roles.audit.host import arrival
 from strongbox.roles.audit.host.arrival import Trail, arrives, trail
@@ -20,7 +21,6 @@ from strongbox.roles.audit.host.writer import Chain
 from strongbox.roles.audit.part import Audit
 from strongbox.roles.audit.settings import AuditSettings
 from strongbox.roles.common import readings
-from strongbox.roles.common.claims import CouldNotLook
 from strongbox.roles.redaction.rules import load
 
 CHAINS = {"kafka": Checked([Server("a kafka", count=3, newest=(3, "ab" * 32))], 0)}

@@ -7,7 +7,7 @@ from unittest.mock import Mock
 import pytest
 from paramiko import SSHException
 
-from strongbox.roles.common.assets import Listing
+from strongbox.compliance.crypto_assets import Listing
 from strongbox.roles.evidence import deploy, judge, proof
 from strongbox.roles.evidence.model import Check, Looked, Outcome, RoleClaim
 from strongbox.roles.evidence.proof import Crashing

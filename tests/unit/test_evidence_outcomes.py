@@ -9,9 +9,9 @@ from itertools import product
 
 import pytest
 
+from strongbox.compliance.checks import Judgement, Observed, RoleClaim
 from strongbox.declared.cluster import ROLES, Declared, load
 from strongbox.roles.common import faults, readings
-from strongbox.roles.common.claims import Judgement, Observed, RoleClaim
 from strongbox.roles.evidence import judge, proof, requirements, switches
 from strongbox.roles.evidence.model import Answer, Check, Looked, Outcome
 from strongbox.roles.evidence.report import Report

@@ -5,7 +5,7 @@ from types import SimpleNamespace
 
 import pytest
 
-from strongbox.roles.common.claims import CouldNotLook
+from strongbox.compliance.checks import CouldNotLook
 from strongbox.roles.hardening import evidence
 from strongbox.roles.hardening.files import NO_DUMPS
 from strongbox.roles.hardening.host import clock

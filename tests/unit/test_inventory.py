@@ -16,9 +16,9 @@ from types import SimpleNamespace
 import paramiko
 import pytest
 
+from strongbox.compliance.crypto_assets import Listing
 from strongbox.protocol import tls_hello
 from strongbox.roles.common import programs
-from strongbox.roles.common.assets import Listing
 from strongbox.roles.common.listener import Listener
 from strongbox.roles.evidence import kept, part, port_assets
 from strongbox.roles.evidence.model import Looked

@@ -5,7 +5,7 @@ from dataclasses import replace
 import pytest
 from pyinfra import state
 
-from strongbox.roles.common.claims import CouldNotLook
+from strongbox.compliance.checks import CouldNotLook
 from strongbox.roles.common.facts import END
 from strongbox.roles.common.settings import SettingsError
 from strongbox.roles.ebs import discover

@@ -11,9 +11,9 @@ from dataclasses import replace
 import pytest
 from rich.console import Console
 
-from strongbox.roles.common.assets import AES_256, Key, KeyKind, Listing, all_of, collect
-from strongbox.roles.common.claims import CouldNotLook
-from strongbox.roles.common.cryptoperiods import Cryptoperiods, today
+from strongbox.compliance.checks import CouldNotLook
+from strongbox.compliance.crypto_assets import AES_256, Key, KeyKind, Listing, all_of, collect
+from strongbox.compliance.cryptoperiods import Cryptoperiods, today
 from strongbox.roles.common.settings import SettingsError
 from strongbox.roles.custody import identity
 from strongbox.roles.custody.assets import wrapping_keys

@@ -4,7 +4,7 @@ import datetime
 
 import pytest
 
-from strongbox.roles.common.claims import CouldNotLook
+from strongbox.compliance.checks import CouldNotLook
 from strongbox.roles.patches import plan
 from strongbox.roles.patches.evidence import Missing
 from strongbox.roles.patches.facts import Updates

@@ -4,7 +4,7 @@ import datetime
 
 import pytest
 
-from strongbox.roles.common.claims import Observed
+from strongbox.compliance.checks import Observed
 from strongbox.roles.redaction import evidence
 from strongbox.roles.redaction.host.logs import logs
 from strongbox.roles.redaction.settings import RedactionSettings

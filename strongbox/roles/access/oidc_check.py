@@ -4,15 +4,8 @@ from __future__ import annotations
 
 from collections.abc import Iterator, Mapping, Sequence
 
+from strongbox.compliance.checks import Check, CouldNotLook, Judgement, Observed, RoleClaim, counted
 from strongbox.roles.common.asking import Untold
-from strongbox.roles.common.claims import (
-    Check,
-    CouldNotLook,
-    Judgement,
-    Observed,
-    RoleClaim,
-    counted,
-)
 from strongbox.roles.common.host.system import lines
 from strongbox.roles.common.part import Part
 from strongbox.roles.common.readings import question, recall

@@ -5,9 +5,9 @@ from __future__ import annotations
 from collections.abc import Iterator
 from dataclasses import replace
 
+from strongbox.compliance.crypto_assets import Asset, KeyKind, Protocol
 from strongbox.roles.audit import files
 from strongbox.roles.audit.part import Audit
-from strongbox.roles.common.assets import Asset, KeyKind, Protocol
 from strongbox.roles.common.part import Part
 from strongbox.roles.tls.assets import certificate_asset
 

@@ -5,6 +5,7 @@ from __future__ import annotations
 import time
 from collections.abc import Sequence
 
+from strongbox.compliance.checks import CouldNotLook, Judgement, Observed, counted
 from strongbox.operator_io.secret_source import SecretError, from_command
 from strongbox.roles.audit import records
 from strongbox.roles.audit.checkpoints import Checkpoint, by_log, format_checkpoint
@@ -13,7 +14,6 @@ from strongbox.roles.audit.host.arrival import Trail, arrives, new_mark, trail
 from strongbox.roles.audit.host.chain import BEGINS_AFTER, MATCHES
 from strongbox.roles.audit.operations import question
 from strongbox.roles.common import readings
-from strongbox.roles.common.claims import CouldNotLook, Judgement, Observed, counted
 from strongbox.roles.common.operations import known
 from strongbox.roles.common.readings import recall
 

@@ -8,13 +8,13 @@ from typing import Any
 
 from pyinfra import logger
 
+from strongbox.compliance.checks import Check, RoleClaim, switched_off
 from strongbox.operator_io.text import few
 from strongbox.roles.audit import deploy, evidence, files, identity
 from strongbox.roles.audit.checkpoints import Checkpoint, parse_checkpoints
 from strongbox.roles.audit.files import AuditHost
 from strongbox.roles.audit.host.arrival import Trail
 from strongbox.roles.audit.operations import question
-from strongbox.roles.common.claims import Check, RoleClaim, switched_off
 from strongbox.roles.common.part import Part
 from strongbox.roles.common.plan import ManagedDirectory, ManagedFile
 from strongbox.roles.common.readings import Question

@@ -9,8 +9,8 @@ from __future__ import annotations
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from typing import TYPE_CHECKING, Any, ClassVar
 
-from strongbox.roles.common.assets import Asset
-from strongbox.roles.common.claims import Check, RoleClaim
+from strongbox.compliance.checks import Check, RoleClaim
+from strongbox.compliance.crypto_assets import Asset
 from strongbox.roles.common.listener import Listener
 from strongbox.roles.common.plan import ManagedDirectory, ManagedFile
 from strongbox.roles.common.readings import Question

@@ -6,7 +6,7 @@ from collections.abc import Iterable, Mapping
 from functools import cached_property, partial
 from typing import Any
 
-from strongbox.roles.common.claims import Check, Observed, RoleClaim
+from strongbox.compliance.checks import Check, Observed, RoleClaim
 from strongbox.roles.common.operations import system
 from strongbox.roles.common.part import Part
 from strongbox.roles.common.plan import ManagedDirectory, ManagedFile

@@ -6,8 +6,8 @@ from collections.abc import Sequence
 
 from pyinfra import inventory
 
+from strongbox.compliance.checks import CouldNotLook, Judgement, Observed
 from strongbox.roles.common.asking import Untold
-from strongbox.roles.common.claims import CouldNotLook, Judgement, Observed
 from strongbox.roles.connect.facts import operators_question, refused_question
 from strongbox.roles.connect.files import ConnectHost
 

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterable
 from functools import partial
 
-from strongbox.roles.common.claims import Check, RoleClaim
+from strongbox.compliance.checks import Check, RoleClaim
 from strongbox.roles.common.part import Part
 from strongbox.roles.connect import evidence
 

@@ -7,7 +7,7 @@ from dataclasses import dataclass
 from functools import cached_property, partial
 from typing import Any
 
-from strongbox.roles.common.claims import Check, Judgement, Observed, RoleClaim, counted
+from strongbox.compliance.checks import Check, Judgement, Observed, RoleClaim, counted
 from strongbox.roles.common.operations import installed_archive
 from strongbox.roles.common.part import Part
 from strongbox.roles.common.plan import ManagedDirectory

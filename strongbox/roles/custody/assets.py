@@ -6,8 +6,8 @@ from collections.abc import Callable, Iterable, Iterator
 from dataclasses import replace
 from functools import cache
 
-from strongbox.roles.common.assets import Key, KeyKind
-from strongbox.roles.common.cryptoperiods import DATES_SETTING
+from strongbox.compliance.crypto_assets import Key, KeyKind
+from strongbox.compliance.cryptoperiods import DATES_SETTING
 from strongbox.roles.custody import identity
 from strongbox.roles.custody.service_keys import Use, age_key, kms_key, service_key, vault_key
 from strongbox.roles.custody.settings import CUSTODIANS, CustodySettings

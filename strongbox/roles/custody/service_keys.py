@@ -12,7 +12,7 @@ from collections.abc import Callable
 from dataclasses import dataclass, replace
 from functools import cache
 
-from strongbox.roles.common.assets import AES_256, AES_256_GCM, Algorithm, Key, KeyKind
+from strongbox.compliance.crypto_assets import AES_256, AES_256_GCM, Algorithm, Key, KeyKind
 from strongbox.roles.custody import aws_kms
 from strongbox.roles.custody.kms import as_option
 from strongbox.roles.custody.protocol import CustodyError

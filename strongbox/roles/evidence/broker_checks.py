@@ -8,10 +8,10 @@ from collections.abc import Callable, Mapping
 from dataclasses import asdict
 from typing import Any, TypeVar
 
+from strongbox.compliance.checks import Observed, counted
 from strongbox.protocol import kafka_api
 from strongbox.protocol.kafka_api import FrameError
 from strongbox.protocol.zookeeper_api import READ
-from strongbox.roles.common.claims import Observed, counted
 from strongbox.roles.evidence.checking import Seen, check
 from strongbox.roles.evidence.model import CouldNotLook, Expected, ExpectedBroker, Judgement
 

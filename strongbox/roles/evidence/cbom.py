@@ -10,7 +10,7 @@ import json
 from collections.abc import Mapping
 from typing import Any
 
-from strongbox.roles.common.assets import Algorithm, Asset, Certificate, Key, Protocol
+from strongbox.compliance.crypto_assets import Algorithm, Asset, Certificate, Key, Protocol
 from strongbox.roles.evidence.inventory import Inventory
 from strongbox.roles.evidence.probes.suites import SUITES_12, SUITES_13
 

@@ -15,7 +15,7 @@ from pyinfra import host, inventory, logger, state
 from pyinfra.api.exceptions import OperationError, PyinfraError
 from rich.console import Console
 
-from strongbox.roles.common.assets import Listing
+from strongbox.compliance.crypto_assets import Listing
 from strongbox.roles.common.operations import in_run, observed, once, write_command
 from strongbox.roles.common.plan import ManagedFile
 from strongbox.roles.common.session import options

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 
-from strongbox.roles.common.claims import Observed
+from strongbox.compliance.checks import Observed
 from strongbox.roles.common.plan import Kind, ManagedDirectory, ManagedFile, PathState
 from strongbox.roles.evidence.checking import Judge, Seen, check, read, several
 from strongbox.roles.evidence.model import CouldNotLook, Expected, Judgement

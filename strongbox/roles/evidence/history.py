@@ -11,8 +11,8 @@ from functools import cached_property
 from itertools import groupby
 from typing import NamedTuple
 
+from strongbox.compliance.checks import counted
 from strongbox.roles.common.aliases import respell
-from strongbox.roles.common.claims import counted
 from strongbox.roles.evidence.kept import Kept, KeptAnswer, KeptClaim
 from strongbox.roles.evidence.model import Outcome, setting_of, worst
 from strongbox.roles.evidence.report import page

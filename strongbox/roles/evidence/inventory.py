@@ -7,8 +7,8 @@ from collections.abc import Callable, Iterable, Mapping, Sequence
 from dataclasses import asdict, dataclass, field, fields, replace
 from typing import Any, NamedTuple, TypeVar
 
-from strongbox.operator_io.text import few
-from strongbox.roles.common.assets import (
+from strongbox.compliance.checks import counted
+from strongbox.compliance.crypto_assets import (
     Algorithm,
     Asset,
     Certificate,
@@ -17,8 +17,8 @@ from strongbox.roles.common.assets import (
     Listing,
     Protocol,
 )
-from strongbox.roles.common.claims import counted
-from strongbox.roles.common.cryptoperiods import DATES_SETTING, Cryptoperiods
+from strongbox.compliance.cryptoperiods import DATES_SETTING, Cryptoperiods
+from strongbox.operator_io.text import few
 from strongbox.roles.evidence.key_age import FirstListed
 
 T = TypeVar("T")

@@ -5,14 +5,9 @@ from __future__ import annotations
 import datetime
 from collections.abc import Iterable, Mapping
 
-from strongbox.roles.common.assets import Asset, Key, Listing
-from strongbox.roles.common.claims import Check, Judgement, Observed, counted
-from strongbox.roles.common.cryptoperiods import (
-    DATES_SETTING,
-    SETTING,
-    Cryptoperiods,
-    is_in_future,
-)
+from strongbox.compliance.checks import Check, Judgement, Observed, counted
+from strongbox.compliance.crypto_assets import Asset, Key, Listing
+from strongbox.compliance.cryptoperiods import DATES_SETTING, SETTING, Cryptoperiods, is_in_future
 
 KEY_AGE = Check("keys.age", "No key is older than the cryptoperiod of its kind", ("PCI 3.7.4",))
 #: For each key with `Key.has_editable_date`, by its id: the day of the first report that listed it.

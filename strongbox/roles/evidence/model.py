@@ -10,13 +10,13 @@ from typing import Any
 
 from cryptography import x509
 
-from strongbox.roles.common.assets import Listing
-from strongbox.roles.common.claims import Check as Check
-from strongbox.roles.common.claims import CouldNotLook as CouldNotLook
-from strongbox.roles.common.claims import Judgement as Judgement
-from strongbox.roles.common.claims import Observed as Observed
-from strongbox.roles.common.claims import RoleClaim as RoleClaim
-from strongbox.roles.common.cryptoperiods import Cryptoperiods
+from strongbox.compliance.checks import Check as Check
+from strongbox.compliance.checks import CouldNotLook as CouldNotLook
+from strongbox.compliance.checks import Judgement as Judgement
+from strongbox.compliance.checks import Observed as Observed
+from strongbox.compliance.checks import RoleClaim as RoleClaim
+from strongbox.compliance.crypto_assets import Listing
+from strongbox.compliance.cryptoperiods import Cryptoperiods
 from strongbox.roles.common.listener import Listener
 from strongbox.roles.common.plan import ManagedDirectory, ManagedFile
 

@@ -6,8 +6,8 @@ import re
 from collections.abc import Mapping, Sequence
 from typing import Any
 
+from strongbox.compliance.checks import Observed
 from strongbox.roles.common import faults
-from strongbox.roles.common.claims import Observed
 from strongbox.roles.evidence.checking import Seen, check, read, several
 from strongbox.roles.evidence.model import CouldNotLook, Expected, Judgement
 

@@ -22,7 +22,7 @@ import gevent
 from pyinfra import inventory, logger
 from pyinfra.api.exceptions import PyinfraError
 
-from strongbox.roles.common.claims import Observed
+from strongbox.compliance.checks import Observed
 from strongbox.roles.common.operations import Unanswered, run_hidden
 from strongbox.roles.common.service import UPTIME
 from strongbox.roles.common.session import options

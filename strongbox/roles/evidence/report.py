@@ -17,9 +17,9 @@ from rich.table import Table
 from rich.text import Text
 
 from strongbox import version
+from strongbox.compliance.checks import counted
+from strongbox.compliance.crypto_assets import Listing
 from strongbox.operator_io import atomic_write
-from strongbox.roles.common.assets import Listing
-from strongbox.roles.common.claims import counted
 from strongbox.roles.common.plan import PathState
 from strongbox.roles.evidence.cbom import as_cbom
 from strongbox.roles.evidence.inventory import Inventory

@@ -8,8 +8,8 @@ from typing import Annotated, ClassVar
 
 from pydantic import AfterValidator, BeforeValidator, Field
 
-from strongbox.roles.common.assets import KeyKind
-from strongbox.roles.common.cryptoperiods import Cryptoperiods
+from strongbox.compliance.crypto_assets import KeyKind
+from strongbox.compliance.cryptoperiods import Cryptoperiods
 from strongbox.roles.common.settings import WEAKER, Names, RoleSettings, Settings
 from strongbox.roles.evidence.requirements import TEXTS
 

@@ -12,8 +12,8 @@ from typing import Any, NamedTuple
 from cryptography import x509
 from cryptography.exceptions import InvalidSignature, UnsupportedAlgorithm
 
+from strongbox.compliance.checks import counted
 from strongbox.protocol.tls_hello import HYBRID_GROUPS
-from strongbox.roles.common.claims import counted
 from strongbox.roles.common.listener import LOGIN, Listener
 from strongbox.roles.evidence.checking import Judge, check, made_in, several
 from strongbox.roles.evidence.model import CouldNotLook, Expected, Judgement

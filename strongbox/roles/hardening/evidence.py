@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Collection
 
-from strongbox.roles.common.claims import CouldNotLook, Observed
+from strongbox.compliance.checks import CouldNotLook, Observed
 from strongbox.roles.common.operations import known, system
 from strongbox.roles.common.readings import question, recall
 from strongbox.roles.hardening import plan

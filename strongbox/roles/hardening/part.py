@@ -6,7 +6,7 @@ from collections.abc import Callable, Iterable, Iterator
 from functools import cached_property, partial
 from typing import Any
 
-from strongbox.roles.common.claims import Check, RoleClaim, switched_off
+from strongbox.compliance.checks import Check, RoleClaim, switched_off
 from strongbox.roles.common.operations import system
 from strongbox.roles.common.part import Part
 from strongbox.roles.common.plan import ManagedDirectory, ManagedFile

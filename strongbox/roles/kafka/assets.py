@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 
-from strongbox.roles.common.assets import Algorithm, Asset, Key
+from strongbox.compliance.crypto_assets import Algorithm, Asset, Key
 from strongbox.roles.common.part import Part
 from strongbox.roles.kafka.users import MECHANISMS
 

@@ -4,15 +4,8 @@ from __future__ import annotations
 
 from collections.abc import Iterator, Mapping
 
+from strongbox.compliance.checks import Check, CouldNotLook, Judgement, Observed, RoleClaim, counted
 from strongbox.operator_io.text import few
-from strongbox.roles.common.claims import (
-    Check,
-    CouldNotLook,
-    Judgement,
-    Observed,
-    RoleClaim,
-    counted,
-)
 from strongbox.roles.common.part import Part
 from strongbox.roles.kafka.facts import Told
 from strongbox.roles.kafka.operations import ask

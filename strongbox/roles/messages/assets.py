@@ -7,9 +7,9 @@ from functools import cache, partial
 from pathlib import Path
 from urllib.parse import urlsplit
 
+from strongbox.compliance.crypto_assets import AES_256_GCM, Algorithm, Key, KeyKind
+from strongbox.compliance.cryptoperiods import DATES_SETTING
 from strongbox.operator_io.text import few
-from strongbox.roles.common.assets import AES_256_GCM, Algorithm, Key, KeyKind
-from strongbox.roles.common.cryptoperiods import DATES_SETTING
 from strongbox.roles.custody.custodian import certificates
 from strongbox.roles.custody.service_keys import Use, age_key, kms_key, vault_key
 from strongbox.roles.custody.settings import CustodySettings

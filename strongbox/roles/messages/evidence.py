@@ -9,8 +9,8 @@ import hashlib
 from collections.abc import Iterable, Sequence
 from datetime import UTC, datetime
 
+from strongbox.compliance.checks import Judgement, Observed, counted
 from strongbox.operator_io.text import few
-from strongbox.roles.common.claims import Judgement, Observed, counted
 from strongbox.roles.common.operations import known
 from strongbox.roles.common.readings import Question, recall
 from strongbox.roles.messages.facts import NULL, NewestMessages

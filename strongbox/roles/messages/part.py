@@ -5,8 +5,8 @@ from __future__ import annotations
 from collections.abc import Iterable, Iterator
 from dataclasses import replace
 
-from strongbox.roles.common.assets import Asset, KeyKind
-from strongbox.roles.common.claims import Check, Judgement, RoleClaim, switched_off
+from strongbox.compliance.checks import Check, Judgement, RoleClaim, switched_off
+from strongbox.compliance.crypto_assets import Asset, KeyKind
 from strongbox.roles.common.part import Part
 from strongbox.roles.messages.assets import message_keys, writer_keys
 from strongbox.roles.messages.evidence import evaluate, sample

@@ -22,9 +22,9 @@ from cryptography.hazmat.primitives.serialization import (
     load_pem_private_key,
 )
 
+from strongbox.compliance.crypto_assets import short_id
 from strongbox.operator_io import atomic_write
 from strongbox.operator_io.text import decode
-from strongbox.roles.common.assets import short_id
 from strongbox.roles.tls.writer_keys import SigningKeyError, as_text, load, path_of
 
 _Keys = Sequence[ec.EllipticCurvePublicKey]

@@ -8,7 +8,7 @@ from typing import Any
 
 from pyinfra import logger
 
-from strongbox.roles.common.claims import Check, CouldNotLook, RoleClaim
+from strongbox.compliance.checks import Check, CouldNotLook, RoleClaim
 from strongbox.roles.common.listener import Listener
 from strongbox.roles.common.operations import base_question, once, refuse_unknown_packages
 from strongbox.roles.common.part import Part

@@ -5,7 +5,7 @@ from __future__ import annotations
 import datetime
 from collections.abc import Callable, Sequence
 
-from strongbox.roles.common.claims import CouldNotLook
+from strongbox.compliance.checks import CouldNotLook
 from strongbox.roles.common.operations import known, system
 from strongbox.roles.common.readings import Question, recall
 from strongbox.roles.patches import plan

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterator
 from functools import partial
 
-from strongbox.roles.common.claims import Check, RoleClaim, switched_off
+from strongbox.compliance.checks import Check, RoleClaim, switched_off
 from strongbox.roles.common.part import Part
 from strongbox.roles.patches.evidence import Missing
 

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import datetime
 
-from strongbox.roles.common.claims import Observed
+from strongbox.compliance.checks import Observed
 from strongbox.roles.common.operations import known
 from strongbox.roles.common.readings import question, recall
 from strongbox.roles.redaction.host.logs import Log, logs

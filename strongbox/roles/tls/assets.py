@@ -11,8 +11,8 @@ from cryptography.hazmat.primitives import hashes
 from cryptography.hazmat.primitives.asymmetric import ec, rsa
 from cryptography.x509.oid import SignatureAlgorithmOID
 
-from strongbox.roles.common.assets import Algorithm, Asset, Certificate, KeyKind
-from strongbox.roles.common.claims import CouldNotLook
+from strongbox.compliance.checks import CouldNotLook
+from strongbox.compliance.crypto_assets import Algorithm, Asset, Certificate, KeyKind
 from strongbox.roles.common.part import Part
 from strongbox.roles.tls import authority, findings, identities
 from strongbox.roles.tls.authority import Authorities, Authority, Stage

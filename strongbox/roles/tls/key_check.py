@@ -4,8 +4,8 @@ from __future__ import annotations
 
 from collections.abc import Iterator, Sequence
 
+from strongbox.compliance.checks import Check, CouldNotLook, Judgement, Observed
 from strongbox.operator_io.errors import OperatorError
-from strongbox.roles.common.claims import Check, CouldNotLook, Judgement, Observed
 from strongbox.roles.tls import authority
 from strongbox.roles.tls.authority import Authority, Stage
 from strongbox.roles.tls.key_services.reference import KeyReference

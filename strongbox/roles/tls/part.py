@@ -7,8 +7,8 @@ from __future__ import annotations
 from collections.abc import Iterable
 from typing import Any
 
+from strongbox.compliance.checks import Check, Judgement, Observed, RoleClaim, counted
 from strongbox.operator_io.errors import OperatorError
-from strongbox.roles.common.claims import Check, Judgement, Observed, RoleClaim, counted
 from strongbox.roles.common.operations import known, once
 from strongbox.roles.common.part import Part
 from strongbox.roles.common.plan import Kind

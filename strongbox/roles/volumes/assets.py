@@ -10,7 +10,8 @@ import datetime
 from collections.abc import Iterator
 from dataclasses import replace
 
-from strongbox.roles.common.assets import (
+from strongbox.compliance.checks import CouldNotLook
+from strongbox.compliance.crypto_assets import (
     AES_256_GCM,
     AES_256_XTS,
     Algorithm,
@@ -18,8 +19,7 @@ from strongbox.roles.common.assets import (
     KeyKind,
     short_id,
 )
-from strongbox.roles.common.claims import CouldNotLook
-from strongbox.roles.common.cryptoperiods import Cryptoperiods
+from strongbox.compliance.cryptoperiods import Cryptoperiods
 from strongbox.roles.custody.protocol import KEY_BYTES
 from strongbox.roles.volumes.boot.files import KeyService
 from strongbox.roles.volumes.files import VolumeKeys

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from strongbox.roles.common.claims import Judgement, Observed
+from strongbox.compliance.checks import Judgement, Observed
 from strongbox.roles.common.host.system import lines
 from strongbox.roles.common.operations import known
 from strongbox.roles.common.readings import question, recall

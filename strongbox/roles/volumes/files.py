@@ -7,7 +7,7 @@ from __future__ import annotations
 from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass, field
 
-from strongbox.roles.common.cryptoperiods import Cryptoperiods
+from strongbox.compliance.cryptoperiods import Cryptoperiods
 from strongbox.roles.common.plan import ManagedDirectory, ManagedFile
 from strongbox.roles.custody.protocol import Custody, KeyContext
 from strongbox.roles.custody.records import Records

@@ -9,8 +9,8 @@ from dataclasses import replace
 from functools import cached_property, partial
 from typing import Any
 
-from strongbox.roles.common.assets import Asset, KeyKind, all_of
-from strongbox.roles.common.claims import Check, CouldNotLook, RoleClaim, switched_off
+from strongbox.compliance.checks import Check, CouldNotLook, RoleClaim, switched_off
+from strongbox.compliance.crypto_assets import Asset, KeyKind, all_of
 from strongbox.roles.common.part import Part
 from strongbox.roles.common.plan import ManagedDirectory, ManagedFile
 from strongbox.roles.common.readings import Question

@@ -9,8 +9,8 @@ from pyinfra.api.exceptions import OperationError
 from rich.console import Console
 from rich.table import Table
 
-from strongbox.roles.common import cryptoperiods
-from strongbox.roles.common.assets import KeyKind
+from strongbox.compliance import cryptoperiods
+from strongbox.compliance.crypto_assets import KeyKind
 from strongbox.roles.common.operations import barrier, once
 from strongbox.roles.volumes.assets import due_purposes
 from strongbox.roles.volumes.files import VolumeKeys, VolumesHost

@@ -14,8 +14,8 @@ from enum import StrEnum
 
 from pyinfra.api.exceptions import PyinfraError
 
+from strongbox.compliance.checks import CouldNotLook
 from strongbox.operator_io.errors import OperatorError
-from strongbox.roles.common.claims import CouldNotLook
 
 
 class KeyKind(StrEnum):

@@ -6,7 +6,7 @@ import datetime
 from collections.abc import Mapping
 from dataclasses import dataclass, field, replace
 
-from strongbox.roles.common.assets import Key
+from strongbox.compliance.crypto_assets import Key
 
 SETTING, DATES_SETTING = "evidence_cryptoperiod_days", "evidence_key_dates"
 #: A key is due this long before its cryptoperiod ends, or for the last quarter of a short one.

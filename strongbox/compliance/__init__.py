@@ -1,0 +1,1 @@
+"""The types with which roles describe their checks and their cryptographic assets."""
