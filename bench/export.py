@@ -14,8 +14,8 @@ from cryptography.x509.oid import ExtendedKeyUsageOID
 
 from lab.state import USER, Lab
 from strongbox.declared.cluster import Cluster
+from strongbox.engine.plan import ManagedDirectory, ManagedFile
 from strongbox.roles.common.java_host import stores_digest_command
-from strongbox.roles.common.plan import ManagedDirectory, ManagedFile
 from strongbox.roles.tls import stores
 from strongbox.roles.tls.operations import MODE as STORE_MODE
 from strongbox.roles.tls.reading import wanted_stores

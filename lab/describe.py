@@ -71,7 +71,7 @@ def listeners() -> dict[str, str]:
     """Name -> servers, as declared; none while the declaration is refused."""
     # Takes longer than all that other commands of the lab need.
     from strongbox.declared.inventory import read_cluster
-    from strongbox.roles.common.settings import SettingsError
+    from strongbox.engine.settings import SettingsError
     from strongbox.site import servers
 
     try:

@@ -2,8 +2,8 @@
 
 import json
 
-from strongbox.roles.common.facts import END
-from strongbox.roles.common.host.answers import plain
+from strongbox.engine.facts import END
+from strongbox.engine.host.probe_dispatcher import plain
 
 
 def answer(value):

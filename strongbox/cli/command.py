@@ -14,8 +14,8 @@ from rich.table import Table
 
 from strongbox.declared.cluster import Cluster
 from strongbox.declared.inventory import read_cluster
+from strongbox.engine.setting_aliases import both_given
 from strongbox.operator_io.errors import OperatorError
-from strongbox.roles.common.aliases import both_given
 from strongbox.roles.custody.protocol import CustodyError
 from strongbox.roles.evidence.report import visible
 from strongbox.running.process import take_passphrase

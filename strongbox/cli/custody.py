@@ -21,7 +21,7 @@ from strongbox.cli.command import (
 )
 from strongbox.declared.cluster import Cluster
 from strongbox.declared.inventory import read_cluster
-from strongbox.roles.common.settings import SettingsError
+from strongbox.engine.settings import SettingsError
 from strongbox.roles.custody import identity, kms_policy, recovery
 from strongbox.roles.custody.kms_policy import Principals
 from strongbox.roles.custody.protocol import CustodyAway, CustodyError, KeyContext

@@ -17,8 +17,8 @@ from typing import Annotated, Any, Literal, Union, get_args, get_origin
 from pydantic.fields import FieldInfo
 
 from strongbox.declared.cluster import ROLES
-from strongbox.roles.common.aliases import RenamedValue, names_of
-from strongbox.roles.common.settings import RoleSettings, Settings
+from strongbox.engine.setting_aliases import RenamedValue, names_of
+from strongbox.engine.settings import RoleSettings, Settings
 from strongbox.roles.volumes.plan import CONFIRMABLE, Reason
 from strongbox.site.evidence import claims
 

@@ -16,14 +16,8 @@ from strongbox.declared.services import BROKERS as BROKERS  # re-exported for de
 from strongbox.declared.services import CONNECT, CONTROLLERS, GROUPS, SERVICES
 from strongbox.declared.services import ZOOKEEPERS as ZOOKEEPERS
 from strongbox.declared.workers import with_denials
-from strongbox.roles.access import settings as access_settings
-from strongbox.roles.access.settings import AccessSettings, Application
-from strongbox.roles.adoption import plan as adoption
-from strongbox.roles.adoption.settings import AdoptSettings
-from strongbox.roles.audit.settings import AuditSettings
-from strongbox.roles.common.aliases import both_given, respell
-from strongbox.roles.common.java_host import ServiceSettings
-from strongbox.roles.common.settings import (
+from strongbox.engine.setting_aliases import both_given, respell
+from strongbox.engine.settings import (
     CommonSettings,
     RoleSettings,
     SettingsError,
@@ -31,6 +25,12 @@ from strongbox.roles.common.settings import (
     duplicates,
     unknown_keys,
 )
+from strongbox.roles.access import settings as access_settings
+from strongbox.roles.access.settings import AccessSettings, Application
+from strongbox.roles.adoption import plan as adoption
+from strongbox.roles.adoption.settings import AdoptSettings
+from strongbox.roles.audit.settings import AuditSettings
+from strongbox.roles.common.java_host import ServiceSettings
 from strongbox.roles.connect.files import PRINCIPAL, group
 from strongbox.roles.connect.files import rights as rights_of_workers
 from strongbox.roles.connect.settings import ConnectSettings

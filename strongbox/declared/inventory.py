@@ -12,8 +12,8 @@ from typing import Any
 
 from strongbox.declared.cluster import ROLES, Cluster, Declared, load
 from strongbox.declared.services import GROUPS, SERVICES
+from strongbox.engine.settings import SettingsError
 from strongbox.operator_io.text import decode, few
-from strongbox.roles.common.settings import SettingsError
 
 ELSEWHERE = "there is no config.py here: run this in the cluster folder"
 # Names that Ansible and other tools give to folders of settings, and to the files in them.

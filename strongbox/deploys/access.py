@@ -9,8 +9,8 @@ Examples:
     pyinfra INVENTORY deploys/access.py --data access_delete_topics=bills
 """
 
+from strongbox.engine.operations import once
 from strongbox.roles.access.deploy import declare, restore_revocations
-from strongbox.roles.common.operations import once
 from strongbox.running.session import begin
 from strongbox.site.access import questions, revocations, wanted
 

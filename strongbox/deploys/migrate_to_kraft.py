@@ -14,8 +14,8 @@ from functools import partial
 from pyinfra import host
 
 from strongbox.deploys import site
+from strongbox.engine.operations import in_run, once, refuse
 from strongbox.roles.adoption.plan import Phase as Adoption
-from strongbox.roles.common.operations import in_run, once, refuse
 from strongbox.roles.controller import deploy as controller
 from strongbox.roles.kafka import deploy as kafka
 from strongbox.roles.migration import deploy as migration

@@ -9,7 +9,7 @@ Examples:
     pyinfra INVENTORY deploys/move_partitions.py --data move_cancel=True
 """
 
-from strongbox.roles.common.operations import once
+from strongbox.engine.operations import once
 from strongbox.roles.moves.deploy import move
 from strongbox.running.session import begin
 from strongbox.site.access import questions

@@ -15,8 +15,8 @@ from itertools import groupby
 from pyinfra import host
 
 from strongbox.deploys import unlock
+from strongbox.engine.operations import Commands
 from strongbox.roles.common.lifecycle import start, turn_by_turn
-from strongbox.roles.common.operations import Commands
 from strongbox.roles.common.rounds import Rounds
 from strongbox.roles.kafka import deploy as kafka
 from strongbox.roles.kafka.operations import KAFKA

@@ -8,7 +8,7 @@ Example:
     strongbox prove INVENTORY --confirm CLUSTER
 """
 
-from strongbox.roles.common.operations import once
+from strongbox.engine.operations import once
 from strongbox.roles.evidence import deploy
 from strongbox.running.session import begin
 from strongbox.site.evidence import crashing, evidence

@@ -11,7 +11,7 @@ Examples:
 
 from pyinfra import host
 
-from strongbox.roles.common.operations import barrier, in_run, refuse
+from strongbox.engine.operations import barrier, in_run, refuse
 from strongbox.roles.connect import deploy as connect
 from strongbox.roles.controller import deploy as controller
 from strongbox.roles.kafka import deploy as kafka

@@ -11,10 +11,10 @@ Examples:
 from pyinfra import host
 
 from strongbox.declared.cluster import Cluster
+from strongbox.engine.fact_cache import expect
+from strongbox.engine.operations import barrier, once
 from strongbox.roles.access.deploy import allow, restore_revocations
 from strongbox.roles.common.deploy import install_software, make_folders, prepare_host
-from strongbox.roles.common.operations import barrier, once
-from strongbox.roles.common.readings import expect
 from strongbox.roles.connect import deploy as connect
 from strongbox.roles.controller import deploy as controller
 from strongbox.roles.hardening import deploy as hardening

@@ -10,9 +10,9 @@ Example:
 
 from pyinfra import host
 
-from strongbox.roles.common.operations import in_run, once
-from strongbox.roles.common.readings import expect
-from strongbox.roles.common.session import begin_looking
+from strongbox.engine.fact_cache import expect
+from strongbox.engine.operations import in_run, once
+from strongbox.engine.session import begin_looking
 from strongbox.roles.evidence import deploy
 from strongbox.running.session import cluster
 from strongbox.site.evidence import evidence

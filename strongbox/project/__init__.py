@@ -15,7 +15,7 @@ from urllib.parse import unquote, urlsplit
 
 from strongbox.declared.services import GROUPS
 from strongbox.operator_io import atomic_write
-from strongbox.roles.common.settings import CLUSTER_NAME
+from strongbox.engine.settings import CLUSTER_NAME
 from strongbox.version import DISTRIBUTION, running
 
 #: The example to begin with and its first step, by where the hosts are.

@@ -1,7 +1,7 @@
 """Connects to a cluster's servers with a node's own certificate, and queries the first that
 responds.
 
-Runs on hosts, see `roles.common.programs`. Brokers are reached on their INTERNAL listener. The
+Runs on hosts, see `engine.bundler`. Brokers are reached on their INTERNAL listener. The
 *question* argument names the ``servers``, this host's own first, and for TLS the keystore and
 truststore: see `roles.kafka.commands.question`.
 """

@@ -1,6 +1,6 @@
 """Opens TLS or plaintext connections to Kafka and ZooKeeper, and exchanges length-prefixed frames.
 
-Runs on hosts too, see `roles.common.programs`: Python's standard library only.
+Runs on hosts too, see `engine.bundler`: Python's standard library only.
 """
 
 from __future__ import annotations

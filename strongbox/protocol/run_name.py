@@ -1,7 +1,7 @@
 """Names the operator and the deploy behind a run's requests to Kafka. Runs on hosts too.
 
 A run authenticates as a broker, so the name travels in the client ID, from which `AuditFiles.java`
-copies it into audit events. Programs on hosts inherit it through `programs.command`.
+copies it into audit events. Programs on hosts inherit it through `bundler.command`.
 """
 
 from __future__ import annotations

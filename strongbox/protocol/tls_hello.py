@@ -1,7 +1,7 @@
 """Builds and reads TLS hello messages, to learn which key exchange a server or a client has.
 
 No key is exchanged, so this works with any OpenSSL. It runs on hosts and in a bundle's check.py
-(see `roles.common.programs`): Python 3.8's standard library only.
+(see `engine.bundler`): Python 3.8's standard library only.
 """
 
 from __future__ import annotations

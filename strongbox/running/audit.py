@@ -10,9 +10,9 @@ from typing import Any, TypeVar
 # that opens connections.
 import pyinfra_cli  # noqa: F401
 
+from strongbox.engine.fact_cache import question
 from strongbox.roles.audit.host.chain import Checked, Checkpoints
 from strongbox.roles.audit.host.search import Found, Wanted, check_folders, search
-from strongbox.roles.common.readings import question
 from strongbox.running.hosts import Unanswered, opened
 from strongbox.site.audit import folders, idle
 

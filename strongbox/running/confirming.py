@@ -10,8 +10,8 @@ import click
 from pyinfra import state
 from pyinfra.api.exceptions import PyinfraError
 
+from strongbox.engine.operations import stop_run
 from strongbox.operator_io.confirmation import before_change, require_confirmation
-from strongbox.roles.common.operations import stop_run
 from strongbox.running.terminal import say
 
 _NO_INPUT = (

@@ -6,9 +6,9 @@ import json
 from collections.abc import Sequence
 from typing import Any
 
+from strongbox.engine.operations import ask_program
+from strongbox.engine.settings import SettingsError
 from strongbox.operator_io.errors import OperatorError
-from strongbox.roles.common.operations import ask_program
-from strongbox.roles.common.settings import SettingsError
 from strongbox.roles.connectors.operations import command
 from strongbox.running.hosts import Unanswered, opened
 from strongbox.site.connectors import questions

@@ -14,7 +14,7 @@ from tempfile import TemporaryFile
 from typing import NoReturn
 
 from strongbox.declared.inventory import read_cluster
-from strongbox.roles.common.settings import SettingsError
+from strongbox.engine.settings import SettingsError
 from strongbox.running.lines import duration
 from strongbox.running.process import end, take_passphrase
 from strongbox.running.terminal import progress

@@ -22,11 +22,11 @@ from pyinfra.context import ctx_config, ctx_state
 
 from strongbox.declared.cluster import Cluster, in_phase
 from strongbox.declared.inventory import ELSEWHERE, read
+from strongbox.engine.operations import Unanswered as Unanswered
+from strongbox.engine.operations import properties_question
+from strongbox.engine.session import tune
+from strongbox.engine.settings import SettingsError
 from strongbox.roles.adoption.plan import PROPERTIES
-from strongbox.roles.common.operations import Unanswered as Unanswered
-from strongbox.roles.common.operations import properties_question
-from strongbox.roles.common.session import tune
-from strongbox.roles.common.settings import SettingsError
 from strongbox.running import lines
 from strongbox.running.preflight import host_key_problems
 from strongbox.running.process import take_passphrase

@@ -30,7 +30,7 @@ from pyinfra.context import ctx_host
 from pyinfra_cli import exceptions, log, prints
 
 from strongbox import version
-from strongbox.roles.common.session import changed_by
+from strongbox.engine.session import changed_by
 from strongbox.running import asked, confirming, lines, waits
 from strongbox.running.terminal import (
     columns,

@@ -31,9 +31,9 @@ from strongbox.declared import python_files
 from strongbox.declared.cluster import Cluster
 from strongbox.declared.inventory import declared_cluster
 from strongbox.declared.services import GROUPS
+from strongbox.engine.session import RunOptions
+from strongbox.engine.settings import SettingsError
 from strongbox.protocol.run_name import named_run
-from strongbox.roles.common.session import RunOptions
-from strongbox.roles.common.settings import SettingsError
 from strongbox.running import asked, known_hosts, lines, openssh, output
 from strongbox.running.process import no_core_dumps, take_passphrase
 from strongbox.running.terminal import say

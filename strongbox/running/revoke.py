@@ -12,6 +12,7 @@ from dataclasses import dataclass
 import pyinfra_cli  # noqa: F401
 
 from strongbox.declared.cluster import Cluster
+from strongbox.engine.operations import run_hidden
 from strongbox.operator_io.errors import OperatorError
 from strongbox.protocol.kafka_api import Acl
 from strongbox.roles.access import revocations
@@ -19,7 +20,6 @@ from strongbox.roles.access.commands import command, hand_over
 from strongbox.roles.access.host.super_users import SuperUsers
 from strongbox.roles.access.plan import Wanted, denials
 from strongbox.roles.access.revocations import RevocationListError
-from strongbox.roles.common.operations import run_hidden
 from strongbox.roles.connect import operators
 from strongbox.roles.kafka.applications import Application
 from strongbox.roles.kafka.users import User

@@ -9,8 +9,8 @@ from pyinfra import inventory, logger, state
 
 from strongbox.declared.cluster import Cluster
 from strongbox.declared.inventory import dropped_properties
-from strongbox.roles.common import session
-from strongbox.roles.common.operations import once
+from strongbox.engine import session
+from strongbox.engine.operations import once
 from strongbox.site.adoption import as_found as as_joined
 from strongbox.site.migration import as_found, refuse_without_zookeeper
 

@@ -11,7 +11,7 @@ from pyinfra.api.host import Host
 from pyinfra.api.state import BaseStateCallback
 from pyinfra_cli import prints
 
-from strongbox.roles.common.waiting import WAITS, Wait
+from strongbox.engine.wait_status import WAITS, Wait
 from strongbox.running import lines
 
 #: A wait is reported after this long, and again at this interval.

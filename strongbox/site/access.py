@@ -3,15 +3,15 @@
 from __future__ import annotations
 
 from strongbox.declared.cluster import Cluster
+from strongbox.engine import fact_cache
+from strongbox.engine.fact_cache import Question
 from strongbox.roles.access.enforcement import Revocations
 from strongbox.roles.access.host import super_users as probe
 from strongbox.roles.access.host.super_users import SuperUsers
 from strongbox.roles.access.part import Access
 from strongbox.roles.access.plan import Wanted
 from strongbox.roles.access.settings import Application
-from strongbox.roles.common import readings
 from strongbox.roles.common.kafka_node import CONTROLLER_PRINCIPAL
-from strongbox.roles.common.readings import Question
 from strongbox.roles.connect.files import PRINCIPAL, rights
 from strongbox.roles.kafka.commands import question
 from strongbox.site.hosts import site
@@ -47,7 +47,7 @@ def super_user_probes(cluster: Cluster) -> dict[str, Question[SuperUsers]]:
     """Return the probe for the super users that each broker and controller runs with, by name."""
     host_site = site(cluster, next(iter(cluster.brokers)))
     return {
-        name: readings.question(
+        name: fact_cache.question(
             probe.super_users,
             node.layout.service,
             f"/etc/systemd/system/{node.layout.service}.service",

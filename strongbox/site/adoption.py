@@ -14,6 +14,7 @@ from pyinfra import inventory, logger
 from pyinfra.api.exceptions import OperationError
 
 from strongbox.declared.cluster import Cluster, in_phase
+from strongbox.engine.operations import Unanswered
 from strongbox.protocol.kafka_api import (
     TOPIC,
     Acl,
@@ -38,7 +39,6 @@ from strongbox.roles.adoption.plan import (
     present,
     weaker,
 )
-from strongbox.roles.common.operations import Unanswered
 from strongbox.roles.controller.operations import votes
 from strongbox.roles.kafka.joined import Joined
 from strongbox.roles.migration.facts import EnsembleState

@@ -7,9 +7,9 @@ from contextlib import suppress
 from dataclasses import replace
 
 from strongbox.declared.cluster import Cluster, Node
+from strongbox.engine.listener import Listener
 from strongbox.roles.access import revocations
 from strongbox.roles.access.revocations import RevocationListError
-from strongbox.roles.common.listener import Listener
 from strongbox.roles.connect.files import KAFKA, PRINCIPAL, REST, USER, ConnectHost, Layout
 from strongbox.roles.connect.operations import CONNECT
 from strongbox.roles.connect.operators import Operators

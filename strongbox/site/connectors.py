@@ -10,8 +10,8 @@ from pathlib import Path
 from typing import Any
 
 from strongbox.declared.cluster import Cluster, Node
+from strongbox.engine.settings import SettingsError
 from strongbox.operator_io.text import decode
-from strongbox.roles.common.settings import SettingsError
 from strongbox.roles.connect.files import USER, Worker
 from strongbox.roles.connectors import mirrors
 from strongbox.roles.connectors.files import Workers

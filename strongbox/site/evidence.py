@@ -12,9 +12,9 @@ from cryptography import x509
 from pyinfra import inventory
 
 from strongbox.declared.cluster import FORMER_KEYS, Cluster, Node
-from strongbox.roles.common.asking import Untold
-from strongbox.roles.common.plan import ManagedFile
-from strongbox.roles.common.settings import RoleSettings, Settings
+from strongbox.engine.plan import ManagedFile
+from strongbox.engine.probes import Untold
+from strongbox.engine.settings import RoleSettings, Settings
 from strongbox.roles.evidence import judge, proof, switches
 from strongbox.roles.evidence.model import (
     Check,

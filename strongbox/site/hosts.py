@@ -12,6 +12,16 @@ from strongbox.compliance.checks import RoleClaim
 from strongbox.compliance.crypto_assets import Listing, collect
 from strongbox.compliance.cryptoperiods import Cryptoperiods
 from strongbox.declared.cluster import Cluster, Node
+from strongbox.engine.fact_cache import Question
+from strongbox.engine.host_role import Part
+from strongbox.engine.listener import Listener
+from strongbox.engine.operations import (
+    base_question,
+    in_run,
+    paths_question,
+    refuse_unknown_packages,
+)
+from strongbox.engine.plan import ManagedDirectory, ManagedFile
 from strongbox.roles.access.oidc_check import OidcApplications
 from strongbox.roles.access.part import Access
 from strongbox.roles.audit.assets import SiemAssets
@@ -20,16 +30,6 @@ from strongbox.roles.common.deploy import HostBase
 from strongbox.roles.common.java_host import UnitGuard
 from strongbox.roles.common.kafka_node import Ensemble
 from strongbox.roles.common.lifecycle import Lifecycle
-from strongbox.roles.common.listener import Listener
-from strongbox.roles.common.operations import (
-    base_question,
-    in_run,
-    paths_question,
-    refuse_unknown_packages,
-)
-from strongbox.roles.common.part import Part
-from strongbox.roles.common.plan import ManagedDirectory, ManagedFile
-from strongbox.roles.common.readings import Question
 from strongbox.roles.common.rules import OwnRules
 from strongbox.roles.common.software import RunningService, Software
 from strongbox.roles.connect.files import ConnectHost

@@ -10,10 +10,10 @@ from pyinfra.api.command import StringCommand
 from pyinfra.api.exceptions import OperationError
 from pyinfra.api.operation import operation
 
+from strongbox.engine.fact_cache import Question, ask, question, recall
+from strongbox.engine.host_role import Part
+from strongbox.engine.operations import Commands, base_question, changing, known, refuse
 from strongbox.roles.common.host import java as on_host
-from strongbox.roles.common.operations import Commands, base_question, changing, known, refuse
-from strongbox.roles.common.part import Part
-from strongbox.roles.common.readings import Question, ask, question, recall
 
 _WHAT = "whether common_java exists"
 

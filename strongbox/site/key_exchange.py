@@ -18,11 +18,9 @@ from pyinfra.api.operation import operation
 from pyinfra.context import ctx_host
 
 from strongbox.declared.cluster import Cluster, Node
-from strongbox.roles.common import key_exchange
-from strongbox.roles.common.host import key_exchange as on_host
-from strongbox.roles.common.host.key_exchange import Clients, Process
-from strongbox.roles.common.key_exchange import Listeners, Peer
-from strongbox.roles.common.operations import (
+from strongbox.engine.fact_cache import Question, ask, question, recall
+from strongbox.engine.host_role import Part
+from strongbox.engine.operations import (
     Commands,
     base_question,
     changing,
@@ -31,8 +29,10 @@ from strongbox.roles.common.operations import (
     once,
     refuse,
 )
-from strongbox.roles.common.part import Part
-from strongbox.roles.common.readings import Question, ask, question, recall
+from strongbox.roles.common import key_exchange
+from strongbox.roles.common.host import key_exchange as on_host
+from strongbox.roles.common.host.key_exchange import Clients, Process
+from strongbox.roles.common.key_exchange import Listeners, Peer
 from strongbox.roles.controller.files import STORE as CONTROLLER
 
 if TYPE_CHECKING:

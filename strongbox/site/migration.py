@@ -10,9 +10,9 @@ from pyinfra import inventory, logger
 from pyinfra.api.exceptions import OperationError
 
 from strongbox.declared.cluster import Cluster
+from strongbox.engine.operations import known, properties_question
 from strongbox.roles.common.java_host import JavaHost
 from strongbox.roles.common.lifecycle import Lifecycle
-from strongbox.roles.common.operations import known, properties_question
 from strongbox.roles.common.service import Service
 from strongbox.roles.migration import plan
 from strongbox.roles.migration.facts import EnsembleState

@@ -10,7 +10,7 @@ from pyinfra.api.exceptions import OperationError
 from pyinfra.context import ctx_host
 
 from strongbox.declared.cluster import Cluster
-from strongbox.roles.common.operations import in_run, once
+from strongbox.engine.operations import in_run, once
 from strongbox.roles.volumes.operations import refuse_while_locked
 from strongbox.site import key_exchange
 from strongbox.site.hosts import site

@@ -10,11 +10,11 @@ from pathlib import Path
 from typing import Any, Literal
 
 from strongbox.declared.cluster import Cluster, Node
+from strongbox.engine.settings import SettingsError
 from strongbox.roles.adoption.plan import Phase as Adoption
 from strongbox.roles.audit import files as audit_files
 from strongbox.roles.common.java_host import Folders, Recorded, UnitGuard
 from strongbox.roles.common.kafka_node import Ensemble, Quorum
-from strongbox.roles.common.settings import SettingsError
 from strongbox.roles.connect.files import PRINCIPAL
 from strongbox.roles.connectors.settings import Connector
 from strongbox.roles.controller.settings import ControllerSettings

@@ -14,12 +14,13 @@ from pathlib import Path
 from pyinfra.api.command import StringCommand
 from pyinfra.api.operation import operation
 
-from strongbox.roles.common import jvm, programs
+from strongbox.engine import bundler
+from strongbox.engine.operations import Commands, barrier, changing, observed
+from strongbox.engine.plan import Kind
+from strongbox.roles.common import jvm
 from strongbox.roles.common.host import trial as on_host
 from strongbox.roles.common.host.trial import TRIAL_UNIT, Trial
 from strongbox.roles.common.java_host import templates
-from strongbox.roles.common.operations import Commands, barrier, changing, observed
-from strongbox.roles.common.plan import Kind
 from strongbox.roles.metrics import files as metrics
 from strongbox.roles.metrics.part import Metrics
 from strongbox.roles.volumes import scripts
@@ -58,7 +59,7 @@ def tried(trials: Sequence[Trial]) -> Commands:
     """
     changing(f"try {', '.join(item.what for item in trials)}")
     payload = json.dumps([asdict(item) for item in trials])
-    yield StringCommand(programs.command(Path(on_host.__file__), _LIMIT_S), _stdin=payload)
+    yield StringCommand(bundler.command(Path(on_host.__file__), _LIMIT_S), _stdin=payload)
 
 
 def trials(here: HostSite) -> Iterator[Trial]:
@@ -105,7 +106,7 @@ def sandbox(unit: str, java: str) -> Trial:
 
 def journal(unit: str) -> Trial:
     """Return the self-test that journalctl accepts the audit log's query."""
-    script = programs.command(Path(journal_query.__file__), _LIMIT_S, unit)
+    script = bundler.command(Path(journal_query.__file__), _LIMIT_S, unit)
     return Trial("the audit log's journal query", _REPORT, script)
 
 

@@ -6,7 +6,7 @@ from collections.abc import Mapping
 from functools import lru_cache
 
 from strongbox.declared.cluster import Cluster, Node
-from strongbox.roles.common.listener import Listener
+from strongbox.engine.listener import Listener
 from strongbox.roles.tls import leaf
 from strongbox.roles.tls.certificates import Store
 from strongbox.roles.zookeeper import files

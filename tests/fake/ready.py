@@ -21,8 +21,9 @@ import strongbox.cli
 import strongbox.running.preflight
 from strongbox.declared.inventory import read_cluster
 from strongbox.deploys import site  # noqa: F401 - what it imports, most deploys do
-from strongbox.roles.common import lifecycle, programs
-from strongbox.roles.common.settings import SettingsError
+from strongbox.engine import bundler
+from strongbox.engine.settings import SettingsError
+from strongbox.roles.common import lifecycle
 from strongbox.roles.ebs import aws
 from strongbox.roles.kafka import files as kafka
 from strongbox.roles.zookeeper import files as zookeeper
@@ -98,7 +99,7 @@ if __name__ == "__main__":
         read_cluster("inventories/onprem.py")
     parts._rules(None)
     for name in ("kafka/ask_brokers", "access/change"):
-        programs.program(ROLES / f"{name}.py")
+        bundler.program(ROLES / f"{name}.py")
     gc.freeze()  # what is here already is not looked through in each fork
     sys.argv = serve()
     main()

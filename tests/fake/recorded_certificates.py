@@ -10,8 +10,8 @@ from cryptography import x509
 from cryptography.hazmat.primitives.serialization import Encoding, PublicFormat
 
 from strongbox.declared.cluster import Declared, load
-from strongbox.roles.common.facts import END
-from strongbox.roles.common.plan import Kind, PathState
+from strongbox.engine.facts import END
+from strongbox.engine.plan import Kind, PathState
 from strongbox.roles.tls import identities, keys, stores
 from strongbox.roles.tls.authority import Authorities
 from strongbox.roles.tls.certificates import HostCertificates

@@ -14,8 +14,8 @@ import gevent
 from pyinfra import inventory, state
 from pyinfra.connectors.util import CommandOutput, OutputLine
 
-from strongbox.roles.common.facts import END
-from strongbox.roles.common.operations import once
+from strongbox.engine.facts import END
+from strongbox.engine.operations import once
 from strongbox.roles.kafka.ask_brokers import answer_line
 from strongbox.roles.kafka.facts import SeenBroker
 from strongbox.roles.patches import operations as patches

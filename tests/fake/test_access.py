@@ -4,7 +4,7 @@
 import json
 from pathlib import Path
 
-from strongbox.roles.common.facts import END
+from strongbox.engine.facts import END
 from tests import signing_ca
 from tests.fake.conftest import ended
 from tests.fake.recorded_certificates import NOW, Recorded

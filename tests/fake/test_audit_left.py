@@ -1,7 +1,7 @@
 """What a run removes of former audit settings, on recorded hosts."""
 
+from strongbox.engine.plan import Kind, PathState
 from strongbox.roles.audit.files import TRUSTED
-from strongbox.roles.common.plan import Kind, PathState
 from tests.answers import answer
 from tests.fake.conftest import ended
 
@@ -10,7 +10,7 @@ from pyinfra import host, state
 
 from strongbox.roles.audit.operations import unused_absent
 from strongbox.roles.audit.part import Audit
-from strongbox.roles.common.session import begin
+from strongbox.engine.session import begin
 from strongbox.site import site
 
 begin()

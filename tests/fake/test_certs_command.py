@@ -11,9 +11,9 @@ from click.testing import CliRunner
 
 from strongbox.cli import main
 from strongbox.cli.certs import certs
+from strongbox.engine.facts import END
 from strongbox.protocol.kafka_api import Acl
 from strongbox.roles.access.plan import denials
-from strongbox.roles.common.facts import END
 from strongbox.roles.tls import stores
 from strongbox.roles.tls.identities import IdentityError
 from strongbox.roles.tls.leaf import AuthorityName

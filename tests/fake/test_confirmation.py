@@ -15,8 +15,8 @@ from pyinfra import host, state
 from pyinfra.api.command import FunctionCommand
 from pyinfra.api.operation import operation
 from strongbox.operator_io import atomic_write
-from strongbox.roles.common.operations import stop_run
-from strongbox.roles.common.session import begin
+from strongbox.engine.operations import stop_run
+from strongbox.engine.session import begin
 from strongbox.roles.tls import authority, new_authority
 from strongbox.roles.tls.rotation.operations import on_this_machine
 

@@ -2,7 +2,7 @@
 
 import pytest
 
-from strongbox.roles.common.plan import Kind, PathState
+from strongbox.engine.plan import Kind, PathState
 from tests import answers
 from tests.fake.conftest import ended
 from tests.fake.test_access import answer

@@ -15,8 +15,8 @@ import boto3
 import pytest
 from werkzeug.serving import make_server
 
-from strongbox.roles.common.facts import END
-from strongbox.roles.common.plan import Kind, PathState
+from strongbox.engine.facts import END
+from strongbox.engine.plan import Kind, PathState
 from tests.answers import answer
 from tests.fake.conftest import Inventory, ended, forked_run
 

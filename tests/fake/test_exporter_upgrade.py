@@ -5,7 +5,7 @@ from dataclasses import replace
 
 import pytest
 
-from strongbox.roles.common.facts import END
+from strongbox.engine.facts import END
 from strongbox.roles.metrics.host.exporter import Exporter
 from tests.answers import answer
 from tests.fake.conftest import ended

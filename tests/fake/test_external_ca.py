@@ -33,7 +33,7 @@ ISSUING = ROOT.subordinate("Bank issuing", NOW - 9 * DAY)
 # What deploys/site.py does for a host's stores.
 DEPLOY = """
 from pyinfra import state
-from strongbox.roles.common.session import RunOptions
+from strongbox.engine.session import RunOptions
 from strongbox.roles.tls import leaf
 from strongbox.roles.tls.certificates import HostCertificates, Store
 from strongbox.roles.tls.deploy import distribute_stores, remove_old_stores

@@ -2,9 +2,9 @@
 
 from dataclasses import replace
 
-from strongbox.roles.common.facts import END
+from strongbox.engine.facts import END
+from strongbox.engine.plan import Kind, ManagedFile, PathState
 from strongbox.roles.common.host.rules import Rules
-from strongbox.roles.common.plan import Kind, ManagedFile, PathState
 from strongbox.roles.hardening.files import wanted
 from strongbox.roles.hardening.host.heap import Process
 from strongbox.roles.hardening.host.kernel import Kernel, Swap

@@ -1,14 +1,14 @@
 """A run asks all hosts before a listener becomes hybrid-only, and tests what it installs."""
 
-from strongbox.roles.common.facts import END
+from strongbox.engine.facts import END
 from strongbox.roles.common.host.key_exchange import Clients, Process
 from tests.answers import answer
 from tests.fake.conftest import ended
 
 DEPLOY = """
 from pyinfra import host, state
-from strongbox.roles.common.operations import once
-from strongbox.roles.common.session import begin
+from strongbox.engine.operations import once
+from strongbox.engine.session import begin
 from strongbox.site import key_exchange, site
 
 begin()

@@ -7,7 +7,7 @@ from tests.fake.conftest import ended
 INSTALL = """\
 from pyinfra import host, state
 
-from strongbox.roles.common.session import begin
+from strongbox.engine.session import begin
 from strongbox.roles.kafka.deploy import tell_faults
 from strongbox.site import site
 

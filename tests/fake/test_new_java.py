@@ -2,14 +2,14 @@
 
 import sys
 
-from strongbox.roles.common.facts import END
+from strongbox.engine.facts import END
 from strongbox.roles.common.host.java import is_missing_for_restart
 from tests.answers import answer
 from tests.fake.conftest import ended
 
 DEPLOY = """
 from pyinfra import host, state
-from strongbox.roles.common.session import begin
+from strongbox.engine.session import begin
 from strongbox.site import java, site
 
 begin()

@@ -3,8 +3,8 @@ application."""
 
 import json
 
+from strongbox.engine.facts import END
 from strongbox.roles.access.oidc_check import judge
-from strongbox.roles.common.facts import END
 from tests.answers import answer
 from tests.fake.conftest import ended
 from tests.fake.test_known_faults import INSTALL

@@ -20,8 +20,8 @@ from pyinfra import host, state
 from pyinfra.api.operation import operation
 from pyinfra.facts.server import Command
 from pyinfra.operations import server
-from strongbox.roles.common.operations import barrier, refuse, show_diff
-from strongbox.roles.common.session import begin
+from strongbox.engine.operations import barrier, refuse, show_diff
+from strongbox.engine.session import begin
 
 @operation()
 def configure(broken):
@@ -129,7 +129,7 @@ WORK = """
 from pyinfra import host
 from pyinfra.api.command import FunctionCommand
 from pyinfra.api.operation import operation
-from strongbox.roles.common.session import begin
+from strongbox.engine.session import begin
 
 def work(state, host):
     host.log("main: done: make a key")
@@ -181,7 +181,7 @@ UPLOAD = """
 from pyinfra import logger
 from pyinfra.api.command import FunctionCommand
 from pyinfra.api.operation import operation
-from strongbox.roles.common.session import begin
+from strongbox.engine.session import begin
 
 def put(state, host):  # as pyinfra does over SSH, without the host's name
     if host.name == "@fake/kafka2":
@@ -214,7 +214,7 @@ WARNS = """
 from pyinfra import host, logger, state
 from pyinfra.api.operation import operation
 from pyinfra.operations import server
-from strongbox.roles.common.session import begin
+from strongbox.engine.session import begin
 
 @operation()
 def warn():
@@ -258,8 +258,8 @@ import gevent
 from pyinfra import host, state
 from pyinfra.api.command import FunctionCommand
 from pyinfra.api.operation import operation
-from strongbox.roles.common.operations import stop_run
-from strongbox.roles.common.session import begin
+from strongbox.engine.operations import stop_run
+from strongbox.engine.session import begin
 
 waiting = vars(state).setdefault("x_waiting", [])  # this file is run for each host
 
@@ -368,7 +368,7 @@ def test_a_host_whose_connection_is_lost(inventory, pyinfra, tmp_path):
     path.write_text(
         "from pyinfra import host\n"
         "from pyinfra.operations import server\n"
-        "from strongbox.roles.common.session import tune\n"
+        "from strongbox.engine.session import tune\n"
         "tune(host)\n"
         "server.shell(name='Start', commands=['start it'])\n"
     )

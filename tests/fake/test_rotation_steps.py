@@ -10,9 +10,9 @@ import pytest
 from pyinfra import state
 from pyinfra.api.exceptions import OperationError
 
+from strongbox.engine.session import RunOptions
+from strongbox.engine.settings import SettingsError
 from strongbox.roles.common.service import Service
-from strongbox.roles.common.session import RunOptions
-from strongbox.roles.common.settings import SettingsError
 from strongbox.roles.tls import authority, keys, stores
 from strongbox.roles.tls.authority import AuthorityError, Stage
 from strongbox.roles.tls.facts import HostStores, Served

@@ -2,7 +2,7 @@
 
 import pytest
 
-from strongbox.roles.common.plan import Kind, PathState
+from strongbox.engine.plan import Kind, PathState
 from strongbox.system.archive import Archive
 from tests.answers import answer
 
@@ -11,7 +11,7 @@ INSTALL = """\
 from pyinfra import host, state
 
 from strongbox.roles.common.deploy import install_software
-from strongbox.roles.common.session import begin
+from strongbox.engine.session import begin
 from strongbox.site import site
 
 begin()

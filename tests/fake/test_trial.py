@@ -1,13 +1,13 @@
 """Which hosts are tried, and that a failed trial stops all of them."""
 
-from strongbox.roles.common.plan import Kind, PathState
+from strongbox.engine.plan import Kind, PathState
 from tests.answers import answer
 from tests.fake.conftest import ended
 
 TRY = """
 from pyinfra import host, state
 from pyinfra.operations import server
-from strongbox.roles.common.session import begin
+from strongbox.engine.session import begin
 from strongbox.site import site
 from strongbox.site.trial import try_new_host
 

@@ -22,7 +22,7 @@ from pyinfra.api.operation import operation
 from pyinfra.facts.server import Command
 from strongbox.roles.common.lifecycle import patiently
 from strongbox.roles.common.service import renewed_command, start_commands
-from strongbox.roles.common.session import begin
+from strongbox.engine.session import begin
 from strongbox.running import output
 
 if waits := getattr(output, "waits", None):
@@ -100,7 +100,7 @@ def test_a_terminal_shows_the_wait_in_its_progress_line(inventory, ready, tmp_pa
 STAGGERED = """
 from types import SimpleNamespace
 from pyinfra import host
-from strongbox.roles.common.waiting import Wait
+from strongbox.engine.wait_status import Wait
 from strongbox.running import waits
 
 if host.name == "@fake/kafka1":

@@ -2,7 +2,7 @@
 
 from pyinfra import host, state
 
-from strongbox.roles.common.session import begin
+from strongbox.engine.session import begin
 from strongbox.roles.hardening.deploy import protect
 from strongbox.site import site
 

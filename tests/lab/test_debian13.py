@@ -7,7 +7,7 @@ from collections.abc import Iterator
 
 import pytest
 
-from strongbox.roles.common.facts import HostBaseState
+from strongbox.engine.facts import HostBaseState
 from strongbox.roles.volumes.boot import files
 from strongbox.system.distros import DEBIAN
 from tests.examples import takes_long

@@ -5,8 +5,8 @@
 
 from pyinfra import host, state
 
-from strongbox.roles.common.operations import barrier
-from strongbox.roles.common.session import begin
+from strongbox.engine.operations import barrier
+from strongbox.engine.session import begin
 from strongbox.roles.volumes.deploy import provision, unlock
 from strongbox.roles.volumes.keys.deploy import complete
 from strongbox.roles.volumes.operations import being_set_up

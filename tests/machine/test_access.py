@@ -52,6 +52,7 @@ from pydantic import ValidationError
 
 from lab.dist.__main__ import KAFKA_3, KAFKA_4
 from lab.load import prepare, read_properties
+from strongbox.engine.settings import CommonSettings
 from strongbox.operator_io.secret_source import Secret
 from strongbox.protocol import kafka_api
 from strongbox.protocol.connection import context, conversation
@@ -64,7 +65,6 @@ from strongbox.roles.common.java_host import Recorded, stores_digest_command
 from strongbox.roles.common.kafka_node import CONTROLLER, Quorum
 from strongbox.roles.common.redacted_log import RedactedLog
 from strongbox.roles.common.service import renewed_command
-from strongbox.roles.common.settings import CommonSettings
 from strongbox.roles.controller.files import CONFIG, STORE, ControllerHost
 from strongbox.roles.controller.settings import ControllerSettings
 from strongbox.roles.evidence.probes import ask, look

@@ -14,8 +14,8 @@ from pathlib import Path
 
 import pytest
 
+from strongbox.engine import bundler
 from strongbox.roles.audit.host import forward
-from strongbox.roles.common import programs
 from strongbox.roles.tls import leaf, stores
 from strongbox.roles.tls.leaf import AuthorityName
 from tests.machine import siem
@@ -61,7 +61,7 @@ class Trial:
             "rules": [],
         }
         (folder / "config").write_text(json.dumps(self.config))
-        (folder / "forward.py").write_text(programs.program(Path(forward.__file__)))
+        (folder / "forward.py").write_text(bundler.program(Path(forward.__file__)))
 
     def identity(self, name, spec):
         """Shown from now on, by whoever reads it again."""

@@ -14,7 +14,7 @@ from confluent_kafka import Consumer, ConsumerGroupTopicPartitions, Producer, To
 from confluent_kafka.admin import AdminClient, NewTopic
 
 from strongbox.cli.mirror_copied import Part, _of_workers
-from strongbox.roles.common import programs
+from strongbox.engine import bundler
 from strongbox.roles.connectors import mirrors
 from strongbox.roles.connectors.files import Workers
 from strongbox.roles.connectors.host import change, rest
@@ -50,7 +50,7 @@ class Declared:
         if "connectors" in sent:
             sent["connectors"] = self.with_stores(sent["connectors"])
         said = subprocess.run(
-            ["sh", "-c", programs.command(PROGRAM, 300, json.dumps(question._asdict()), step)],
+            ["sh", "-c", bundler.command(PROGRAM, 300, json.dumps(question._asdict()), step)],
             input=json.dumps(sent), capture_output=True, text=True, check=False,
         )  # fmt: skip
         assert "Traceback" not in said.stderr, said.stderr

@@ -16,8 +16,8 @@ pytestmark = pytest.mark.skipif(os.geteuid() != 0, reason="mounting needs root")
 DEPLOY = """
 from io import BytesIO
 from pyinfra.operations import files, server
-from strongbox.roles.common.operations import managed_paths
-from strongbox.roles.common.plan import ManagedFile
+from strongbox.engine.operations import managed_paths
+from strongbox.engine.plan import ManagedFile
 
 if {how!r} == "file":
     managed_paths(name="x", wanted=[ManagedFile("{disk}/x", bytes(9999), "root", "root", "600")])

@@ -23,10 +23,10 @@ from cryptography.hazmat.primitives.asymmetric import rsa
 from lab.dist.__main__ import KAFKA_3, KAFKA_4
 from lab.load import read_properties
 from lab.state import PROJECT
+from strongbox.engine.settings import CommonSettings
 from strongbox.protocol import kafka_api
 from strongbox.protocol.connection import context, conversation
 from strongbox.protocol.kafka_api import FrameError
-from strongbox.roles.common.settings import CommonSettings
 from strongbox.roles.kafka.files import properties
 from strongbox.roles.kafka.layout import BrokerHost, Layout, Stores
 from strongbox.roles.kafka.releases import Release

@@ -9,7 +9,7 @@ from pathlib import Path
 
 import pytest
 
-from strongbox.roles.common import programs
+from strongbox.engine import bundler
 from strongbox.roles.patches.host import updates
 from strongbox.roles.patches.host.updates import newer_kernel
 from tests.machine.conftest import free_ports
@@ -29,7 +29,7 @@ def told(
     config = folder / "apt.conf"
     # None of this machine's configuration is read.
     config.write_text(f'Dir::Etc "{folder}/etc";\nAcquire::Retries "0";\n')
-    program = programs.program(Path(updates.__file__))
+    program = bundler.program(Path(updates.__file__))
     done = subprocess.run(
         [sys.executable, "-I", "-c", program, "cron", "apt", java],
         env={"APT_CONFIG": str(config), "PATH": "/usr/sbin:/usr/bin:/sbin:/bin"},

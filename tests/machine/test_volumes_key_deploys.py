@@ -30,7 +30,7 @@ VOLUME = "zk1/main"
 
 _COMPLETE = """\
 from pyinfra import host, state
-from strongbox.roles.common.session import begin
+from strongbox.engine.session import begin
 from strongbox.roles.volumes.keys.deploy import complete
 from strongbox.site import volume_keys
 

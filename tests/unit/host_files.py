@@ -1,6 +1,6 @@
 """Files that a role writes to a host, as its tests read them."""
 
-from strongbox.roles.common.plan import ManagedFile
+from strongbox.engine.plan import ManagedFile
 from strongbox.roles.common.redacted_log import RedactedLog
 
 LOG = RedactedLog(

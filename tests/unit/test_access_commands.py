@@ -4,11 +4,11 @@ from types import SimpleNamespace
 
 import pytest
 
+from strongbox.engine.operations import Unanswered
 from strongbox.protocol.kafka_api import Acl
 from strongbox.roles.access.commands import hand_over
 from strongbox.roles.access.operations import in_force
 from strongbox.roles.access.plan import denials
-from strongbox.roles.common.operations import Unanswered
 
 
 def allowed(kind, name, operation, principal="User:orders", host="*", pattern="LITERAL"):

@@ -15,6 +15,7 @@ import pytest
 from hypothesis import assume, given
 from hypothesis import strategies as st
 
+from strongbox.engine import session
 from strongbox.protocol.codec import Reader, table
 from strongbox.protocol.kafka_api import Acl
 from strongbox.roles.access import change, requests, words
@@ -34,7 +35,6 @@ from strongbox.roles.access.plan import (
     refusals,
     revoked,
 )
-from strongbox.roles.common import session
 from tests.examples import examples
 from tests.unit.test_common_frames import answered
 

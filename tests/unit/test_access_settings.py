@@ -7,10 +7,10 @@ from typing import Any
 import pytest
 
 from strongbox.declared.cluster import Cluster, Declared, load
+from strongbox.engine.settings import SettingsError
 from strongbox.protocol.kafka_api import OPERATIONS, Acl
 from strongbox.roles.access import words
 from strongbox.roles.access.settings import AccessSettings
-from strongbox.roles.common.settings import SettingsError
 from strongbox.site.access import wanted
 
 

@@ -13,6 +13,7 @@ from hypothesis import strategies as st
 from pyinfra.api.exceptions import OperationError
 
 from strongbox.declared.cluster import Cluster, in_phase
+from strongbox.engine.plan import ManagedFile
 from strongbox.protocol.bootstrap import TRIED
 from strongbox.protocol.kafka_api import (
     OF_TOPIC,
@@ -23,7 +24,6 @@ from strongbox.protocol.kafka_api import (
     Setting,
 )
 from strongbox.roles.adoption.plan import Phase, Standing, configured, goal, present, weaker
-from strongbox.roles.common.plan import ManagedFile
 from strongbox.roles.migration.plan import Phase as Migration
 from strongbox.roles.moves import brokers
 from strongbox.roles.moves import reach as reaching

@@ -11,11 +11,11 @@ from pyinfra.api import Config, Inventory, State
 from pyinfra.api.exceptions import OperationError
 from pyinfra.context import ctx_config, ctx_host, ctx_inventory, ctx_state
 
+from strongbox.engine.bundler import program
+from strongbox.engine.fact_cache import ask, expect, held, question, recall
+from strongbox.engine.host.text_files import properties
+from strongbox.engine.probes import Answer, Untold
 from strongbox.roles import common
-from strongbox.roles.common.asking import Answer, Untold
-from strongbox.roles.common.host.texts import properties
-from strongbox.roles.common.programs import program
-from strongbox.roles.common.readings import ask, expect, held, question, recall
 from strongbox.roles.hardening.host.kernel import Kernel, in_force, kernel
 from strongbox.roles.hardening.host.loose import loose
 from tests.unit.test_common_readings import question as in_shell
@@ -138,5 +138,5 @@ def test_what_hosts_run_needs_no_more_than_an_older_python(path):
     text = program(path)
     ast.parse(text, feature_version=(3, 9))
     sent = json.dumps({"modules": {"it": text}, "arguments": []})
-    words = [sys.executable, "-I", "-S", "-c", program(ROLES / "common/host/answers.py")]
+    words = [sys.executable, "-I", "-S", "-c", program(ROLES / "engine/host/probe_dispatcher.py")]
     subprocess.run(words, input=sent, text=True, check=True)

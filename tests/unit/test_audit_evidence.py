@@ -10,6 +10,7 @@ from types import SimpleNamespace
 import pytest
 
 from strongbox.compliance.checks import CouldNotLook
+from strongbox.engine import fact_cache
 from strongbox.roles.audit import evidence
 from strongbox.roles.audit.host import arrival
 from strongbox.roles.audit.host.arrival import Trail, arrives, trail
@@ -20,7 +21,6 @@ from strongbox.roles.audit.host.sender import sends
 from strongbox.roles.audit.host.writer import Chain
 from strongbox.roles.audit.part import Audit
 from strongbox.roles.audit.settings import AuditSettings
-from strongbox.roles.common import readings
 from strongbox.roles.redaction.rules import load
 
 CHAINS = {"kafka": Checked([Server("a kafka", count=3, newest=(3, "ab" * 32))], 0)}
@@ -38,7 +38,7 @@ def results(monkeypatch, seen=RIGHT, *, runs=True, arrived="", before=(), **sett
         return answer(*asked.arguments[1:]) if callable(answer) else answer
 
     monkeypatch.setattr(evidence, "recall", recall)
-    monkeypatch.setattr(evidence, "question", lambda _: readings.question(sends, blank=False))
+    monkeypatch.setattr(evidence, "question", lambda _: fact_cache.question(sends, blank=False))
     audit = SimpleNamespace(
         settings=AuditSettings(**settings), service="kafka", root="/srv/s/kafka"
     )

@@ -8,12 +8,12 @@ from pathlib import Path
 
 import pytest
 
+from strongbox.engine.bundler import program
+from strongbox.engine.settings import SettingsError
 from strongbox.roles.audit import files
 from strongbox.roles.audit.files import AuditHost
 from strongbox.roles.audit.part import Audit
 from strongbox.roles.audit.settings import AuditSettings
-from strongbox.roles.common.programs import program
-from strongbox.roles.common.settings import SettingsError
 from strongbox.roles.tls import leaf, stores
 from strongbox.site import parts, site
 from tests.unit.test_access_settings import cluster

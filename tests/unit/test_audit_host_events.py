@@ -10,6 +10,7 @@ from types import SimpleNamespace
 
 import pytest
 
+from strongbox.engine import session
 from strongbox.protocol.run_name import named_run
 from strongbox.roles.audit import records
 from strongbox.roles.audit.host import journal
@@ -17,7 +18,6 @@ from strongbox.roles.audit.host.entries import DROPPED, compiled, record
 from strongbox.roles.audit.host.search import Wanted, check_folders, search
 from strongbox.roles.audit.host.trail import name_at, tidy, unsent
 from strongbox.roles.audit.host.writer import Chain
-from strongbox.roles.common import session
 from strongbox.roles.redaction.rules import load
 from tests.speed import HANGS_S
 from tests.unit.test_audit_journal import SSH, entry, ran

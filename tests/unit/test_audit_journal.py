@@ -10,12 +10,12 @@ from pathlib import Path
 
 import pytest
 
+from strongbox.engine.bundler import program
 from strongbox.roles.audit.host import entries, journal, keep
 from strongbox.roles.audit.host.entries import DROPPED, STARTED, record, redacted
 from strongbox.roles.audit.host.journal import gathered
 from strongbox.roles.audit.host.trail import begun, last_line, names, tidy, unsent
 from strongbox.roles.audit.host.writer import Chain
-from strongbox.roles.common.programs import program
 from strongbox.roles.redaction.rules import load, marked
 
 SSH = "Connection closed by authenticating user alice 192.0.2.9 port 4711 [preauth]"

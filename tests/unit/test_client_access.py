@@ -9,7 +9,7 @@ import pytest
 
 from lab.load import read_properties
 from strongbox.cli import command
-from strongbox.roles.common.listener import LOGIN
+from strongbox.engine.listener import LOGIN
 from strongbox.roles.tls import identities, stores
 from strongbox.roles.tls.client_settings import settings_in
 from strongbox.site import evidence, kafka, user_problems

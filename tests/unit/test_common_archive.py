@@ -9,8 +9,8 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from strongbox.roles.common.operations import _CURL, _UNPACK
-from strongbox.roles.common.settings import SettingsError
+from strongbox.engine.operations import _CURL, _UNPACK
+from strongbox.engine.settings import SettingsError
 from strongbox.roles.kafka.settings import KafkaSettings
 from strongbox.roles.zookeeper.settings import ZookeeperSettings
 from strongbox.system.archive import (

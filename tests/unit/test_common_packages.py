@@ -10,7 +10,7 @@ from hashlib import sha256
 
 import pytest
 
-from strongbox.roles.common.facts import HostBaseState, UnknownPackages
+from strongbox.engine.facts import HostBaseState, UnknownPackages
 from strongbox.system import package_managers
 from strongbox.system.package_managers import Apt, Dnf
 from tests.rpms import repository

@@ -7,8 +7,8 @@ import subprocess
 
 import pytest
 
-from strongbox.roles.common.operations import managed_paths
-from strongbox.roles.common.plan import Kind, ManagedDirectory, ManagedFile, PathState
+from strongbox.engine.operations import managed_paths
+from strongbox.engine.plan import Kind, ManagedDirectory, ManagedFile, PathState
 from tests.answers import answer
 from tests.unit.test_kafka_operations import NAMES, Run
 

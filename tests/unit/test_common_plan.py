@@ -8,10 +8,10 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from strongbox.roles.common.facts import END, complete
-from strongbox.roles.common.host.paths import path_states
-from strongbox.roles.common.operations import directory_command, write_command
-from strongbox.roles.common.plan import (
+from strongbox.engine.facts import END, complete
+from strongbox.engine.host.paths import path_states
+from strongbox.engine.operations import directory_command, write_command
+from strongbox.engine.plan import (
     Kind,
     ManagedDirectory,
     ManagedFile,

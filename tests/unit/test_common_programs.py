@@ -11,9 +11,9 @@ import pytest
 import vermin
 
 import strongbox
+from strongbox.engine.bundler import program
 from strongbox.roles.access import change
 from strongbox.roles.common import ask_quorum, ask_zookeeper, relay
-from strongbox.roles.common.programs import program
 from strongbox.roles.custody.custodian import modules
 from strongbox.roles.evidence import probes
 from strongbox.roles.kafka import ask_brokers, set_users

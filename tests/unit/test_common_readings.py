@@ -11,9 +11,9 @@ from pyinfra.api.operations import run_ops
 from pyinfra.operations import python, server
 from typing_extensions import override
 
-from strongbox.roles.common.facts import END, complete
-from strongbox.roles.common.operations import Unanswered, ask_program, settled
-from strongbox.roles.common.readings import Question, Together, expect, forget, read, recall
+from strongbox.engine.fact_cache import Question, Together, expect, forget, read, recall
+from strongbox.engine.facts import END, complete
+from strongbox.engine.operations import Unanswered, ask_program, settled
 from tests.unit.test_kafka_operations import NAMES, Run
 
 ONE, TWO = NAMES[:2]

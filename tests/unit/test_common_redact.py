@@ -2,9 +2,9 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
+from strongbox.engine.host.text_files import texts
+from strongbox.engine.plan import ManagedFile
 from strongbox.operator_io.mask_secrets import MASK, mask
-from strongbox.roles.common.host.texts import texts
-from strongbox.roles.common.plan import ManagedFile
 from strongbox.roles.kafka import files as kafka_files
 from strongbox.roles.redaction.rules import load, marked
 from strongbox.roles.zookeeper import files as zookeeper_files

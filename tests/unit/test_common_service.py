@@ -9,8 +9,8 @@ from types import SimpleNamespace
 
 import pytest
 
+from strongbox.engine.host.paths import regular
 from strongbox.roles.common.host import service as host_service
-from strongbox.roles.common.host.paths import regular
 from strongbox.roles.common.host.service import service
 from strongbox.roles.common.java_host import stores_digest_command
 from strongbox.roles.common.service import reload_command, renewed_command, start_commands

@@ -5,7 +5,7 @@ from types import SimpleNamespace
 
 import pytest
 
-from strongbox.roles.common import session
+from strongbox.engine import session
 
 
 @pytest.mark.parametrize(

@@ -7,7 +7,7 @@ from types import SimpleNamespace
 import pytest
 
 from strongbox import version
-from strongbox.roles.common import session
+from strongbox.engine import session
 
 OURS, LATER = "2026.3.1.5+gaaaaaaaa", "2026.10.1.5+gbbbbbbbb"
 

@@ -3,7 +3,7 @@ from typing import ClassVar
 import pytest
 from pydantic import Field
 
-from strongbox.roles.common.settings import (
+from strongbox.engine.settings import (
     CommonSettings,
     Port,
     RoleSettings,

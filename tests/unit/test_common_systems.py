@@ -11,7 +11,7 @@ import pytest
 from pyinfra.api.exceptions import OperationError
 
 from strongbox.declared.cluster import Declared, load
-from strongbox.roles.common import operations, session
+from strongbox.engine import operations, session
 from strongbox.roles.hardening.facts import kernel_question
 from strongbox.roles.hardening.files import not_restarted
 from strongbox.roles.hardening.operations import protected_memory

@@ -7,7 +7,7 @@ from dataclasses import replace
 import pytest
 
 from strongbox.declared.cluster import Declared, load
-from strongbox.roles.common.settings import CommonSettings, SettingsError
+from strongbox.engine.settings import CommonSettings, SettingsError
 from strongbox.roles.connect.files import ConnectHost, Worker, started_with, wanted
 from strongbox.roles.connect.operators import OUTDATED, Operators, lift_command, revoke_command
 from strongbox.roles.connect.plan import gate

@@ -10,7 +10,7 @@ from typing import ClassVar
 
 import pytest
 
-from strongbox.roles.common import programs
+from strongbox.engine import bundler
 from strongbox.roles.connect.host import ready, worker
 from strongbox.roles.tls import leaf, stores
 from strongbox.roles.tls.leaf import AuthorityName
@@ -126,7 +126,7 @@ def test_the_program_that_waits_for_a_worker_tells_by_its_end(asked, monkeypatch
 
     def ends(status):
         monkeypatch.setattr(Answers, "said", {"/health": (status, b"")})
-        command = programs.command(Path(ready.__file__), 30, server, *identity)
+        command = bundler.command(Path(ready.__file__), 30, server, *identity)
         return subprocess.run(["sh", "-c", command], capture_output=True, check=False).returncode
 
     assert ends(200) == 0

@@ -2,7 +2,7 @@
 
 import pytest
 
-from strongbox.roles.common.settings import SettingsError
+from strongbox.engine.settings import SettingsError
 from strongbox.roles.connectors.plan import differences, reason
 from tests.unit.test_connectors_settings import declared
 

@@ -11,8 +11,8 @@ from pathlib import Path
 
 import pytest
 
+from strongbox.engine.operations import _UNPACK
 from strongbox.roles import connectors
-from strongbox.roles.common.operations import _UNPACK
 from strongbox.roles.connectors.host.libs import classes_in, configured_libs
 from strongbox.roles.connectors.linkage import missing_classes
 from strongbox.roles.connectors.plugins import PluginArchive

@@ -8,8 +8,8 @@ from pathlib import Path
 
 import pytest
 
+from strongbox.engine.settings import SettingsError
 from strongbox.roles import common
-from strongbox.roles.common.settings import SettingsError
 from strongbox.roles.connectors import mirrors
 from strongbox.roles.connectors.files import Workers, rights
 from strongbox.roles.connectors.host import keep

@@ -7,10 +7,10 @@ from dataclasses import replace
 import pytest
 
 from strongbox.declared.cluster import Declared, load
+from strongbox.engine.plan import ManagedFile
+from strongbox.engine.settings import CommonSettings
 from strongbox.roles.common.java_host import UnitGuard
 from strongbox.roles.common.kafka_node import Ensemble, Quorum
-from strongbox.roles.common.plan import ManagedFile
-from strongbox.roles.common.settings import CommonSettings
 from strongbox.roles.controller.files import STORE, ControllerHost, Layout, wanted
 from strongbox.roles.controller.settings import ControllerSettings, problems
 from strongbox.roles.kafka.files import properties as broker_properties

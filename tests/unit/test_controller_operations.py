@@ -9,10 +9,10 @@ import pytest
 from pyinfra import state
 from pyinfra.api.exceptions import OperationError
 
+from strongbox.engine.fact_cache import forget
 from strongbox.protocol.kafka_api import Replica, SeenQuorum
 from strongbox.roles.common import lifecycle
 from strongbox.roles.common.lifecycle import Lifecycle, restart, start
-from strongbox.roles.common.readings import forget
 from strongbox.roles.controller import deploy, operations
 from strongbox.roles.controller.files import started_with
 from strongbox.roles.controller.host.controller import SeenController

@@ -11,7 +11,7 @@ import pytest
 from botocore.exceptions import ClientError, EndpointConnectionError, NoCredentialsError
 from botocore.stub import ANY, Stubber
 
-from strongbox.roles.common.session import RunOptions
+from strongbox.engine.session import RunOptions
 from strongbox.roles.ebs import aws, operations, work
 from strongbox.roles.ebs.aws import Aws
 from strongbox.roles.ebs.errors import AwsError, error_of, explain

@@ -8,9 +8,9 @@ from unittest.mock import MagicMock
 
 import pytest
 
+from strongbox.engine.plan import Kind, ManagedDirectory, ManagedFile, PathState
 from strongbox.protocol import kafka_api
 from strongbox.roles.common import faults
-from strongbox.roles.common.plan import Kind, ManagedDirectory, ManagedFile, PathState
 from strongbox.roles.evidence import broker_checks, judge, requirements
 from strongbox.roles.evidence.facts import question
 from strongbox.roles.evidence.model import (

@@ -5,7 +5,7 @@ from unittest.mock import Mock
 import pytest
 
 from strongbox.declared.cluster import ROLES, Declared, _accepted, load
-from strongbox.roles.common.asking import Untold
+from strongbox.engine.probes import Untold
 from strongbox.roles.common.redacted_log import Log4j2, RedactedLog
 from strongbox.roles.evidence import broker_checks
 from strongbox.roles.evidence.settings import EvidenceSettings

@@ -11,8 +11,8 @@ from contextlib import contextmanager
 
 import pytest
 
-from strongbox.roles.common.host.paths import path_state
-from strongbox.roles.common.plan import Kind, PathState
+from strongbox.engine.host.paths import path_state
+from strongbox.engine.plan import Kind, PathState
 from strongbox.roles.evidence.facts import Probe
 from strongbox.roles.evidence.probes import look
 from strongbox.system.archive import LISTING

@@ -11,7 +11,8 @@ import pytest
 
 from strongbox.compliance.checks import Judgement, Observed, RoleClaim
 from strongbox.declared.cluster import ROLES, Declared, load
-from strongbox.roles.common import faults, readings
+from strongbox.engine import fact_cache
+from strongbox.roles.common import faults
 from strongbox.roles.evidence import judge, proof, requirements, switches
 from strongbox.roles.evidence.model import Answer, Check, Looked, Outcome
 from strongbox.roles.evidence.report import Report
@@ -127,7 +128,7 @@ def test_no_check_of_a_role_passes_on_missing_or_empty_evidence(tmp_path, monkey
         return asked.blank if blank and asked else None
 
     for name in ("recall", "read", "ask"):
-        real = getattr(readings, name)
+        real = getattr(fact_cache, name)
         for module in [*sys.modules.values()]:
             if module.__name__.startswith("strongbox.") and vars(module).get(name) is real:
                 monkeypatch.setattr(module, name, answer)

@@ -11,7 +11,7 @@ import pytest
 from rich.console import Console
 
 from strongbox import version
-from strongbox.roles.common.plan import Kind, PathState
+from strongbox.engine.plan import Kind, PathState
 from strongbox.roles.evidence.kept import filed
 from strongbox.roles.evidence.model import Answer, Check, Looked, Outcome
 from strongbox.roles.evidence.report import Report, show, write

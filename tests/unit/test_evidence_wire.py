@@ -7,7 +7,7 @@ from dataclasses import replace
 import pytest
 from cryptography.hazmat.primitives.serialization import Encoding
 
-from strongbox.roles.common.listener import LOGIN, Listener
+from strongbox.engine.listener import LOGIN, Listener
 from strongbox.roles.evidence import judge
 from strongbox.roles.evidence.model import KeyStore, Looked, Outcome
 from strongbox.roles.tls import leaf

@@ -12,7 +12,7 @@ import tempfile
 from pathlib import Path
 
 from strongbox.declared.cluster import Declared, load
-from strongbox.roles.common.plan import ManagedFile
+from strongbox.engine.plan import ManagedFile
 from strongbox.site import site
 
 RECORDED = Path(__file__).parents[1] / "data/host-file-digests.txt"

@@ -17,9 +17,9 @@ import paramiko
 import pytest
 
 from strongbox.compliance.crypto_assets import Listing
+from strongbox.engine import bundler
+from strongbox.engine.listener import Listener
 from strongbox.protocol import tls_hello
-from strongbox.roles.common import programs
-from strongbox.roles.common.listener import Listener
 from strongbox.roles.evidence import kept, part, port_assets
 from strongbox.roles.evidence.model import Looked
 from strongbox.roles.evidence.probes import ask, suites
@@ -44,7 +44,7 @@ def probed(context):
     """Run the program as a host does, and list the server as port 9093."""
     with listener(context) as target:
         said = subprocess.run(
-            [sys.executable, "-I", "-c", programs.program(Path(suites.__file__))],
+            [sys.executable, "-I", "-c", bundler.program(Path(suites.__file__))],
             input=json.dumps({"ports": [target]}), capture_output=True, text=True, check=True,
         )  # fmt: skip
     host = declared("kafka1", listeners=[Listener(9093, "kafka", "cluster", "INTERNAL")])

@@ -20,10 +20,10 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
+from strongbox.engine.settings import CommonSettings
 from strongbox.protocol import kafka_api
 from strongbox.protocol.kafka_api import Metadata, PartitionState
 from strongbox.roles.common.kafka_node import Quorum
-from strongbox.roles.common.settings import CommonSettings
 from strongbox.roles.kafka import ask_brokers
 from strongbox.roles.kafka.commands import ask_command
 from strongbox.roles.kafka.layout import Stores

@@ -10,8 +10,8 @@ from cryptography.hazmat.primitives.serialization import Encoding
 from hypothesis import given
 from hypothesis import strategies as st
 
+from strongbox.engine.settings import CommonSettings, SettingsError
 from strongbox.roles.common.kafka_node import Ensemble, Quorum
-from strongbox.roles.common.settings import CommonSettings, SettingsError
 from strongbox.roles.kafka import files
 from strongbox.roles.kafka.commands import ready_command
 from strongbox.roles.kafka.files import started_with, wanted

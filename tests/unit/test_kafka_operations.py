@@ -19,10 +19,10 @@ from pyinfra.api.exceptions import OperationError
 from pyinfra.api.state import StateStage
 from pyinfra.context import ctx_config, ctx_host, ctx_inventory, ctx_state
 
+from strongbox.engine.fact_cache import forget
+from strongbox.engine.settings import CommonSettings
 from strongbox.roles.common import lifecycle
 from strongbox.roles.common.lifecycle import restart, start, take_over_stores
-from strongbox.roles.common.readings import forget
-from strongbox.roles.common.settings import CommonSettings
 from strongbox.roles.common.turns import Server
 from strongbox.roles.kafka import deploy, operations
 from strongbox.roles.kafka.facts import SeenBroker, Told

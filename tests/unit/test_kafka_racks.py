@@ -6,8 +6,8 @@ import pytest
 from pyinfra import state
 
 from strongbox.compliance.checks import CouldNotLook
-from strongbox.roles.common.facts import END
-from strongbox.roles.common.settings import SettingsError
+from strongbox.engine.facts import END
+from strongbox.engine.settings import SettingsError
 from strongbox.roles.ebs import discover
 from strongbox.roles.ebs.model import Instance
 from strongbox.roles.kafka import ask_brokers, operations

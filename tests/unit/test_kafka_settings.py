@@ -2,7 +2,7 @@ from types import SimpleNamespace
 
 import pytest
 
-from strongbox.roles.common.settings import SettingsError
+from strongbox.engine.settings import SettingsError
 from strongbox.roles.kafka import applications
 from strongbox.roles.kafka.settings import KafkaSettings, problems
 from strongbox.roles.zookeeper.settings import ZookeeperSettings

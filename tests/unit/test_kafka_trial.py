@@ -1,6 +1,6 @@
 import pytest
 
-from strongbox.roles.common.facts import END
+from strongbox.engine.facts import END
 from strongbox.roles.kafka.trial import Verdict
 
 NOISE = ["[0.004s][info][gc] Using G1", "log4j:WARN No appenders could be found for logger"]

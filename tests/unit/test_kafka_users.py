@@ -4,10 +4,10 @@ from contextlib import contextmanager
 
 import pytest
 
+from strongbox.engine.settings import SettingsError
 from strongbox.operator_io.secret_source import SecretError
 from strongbox.protocol import kafka_api, scram
 from strongbox.protocol.kafka_api import AUTHENTICATE, HANDSHAKE, FrameError
-from strongbox.roles.common.settings import SettingsError
 from strongbox.roles.kafka import set_users
 from strongbox.roles.kafka.users import passwords
 from tests.unit.test_common_frames import answered

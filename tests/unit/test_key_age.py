@@ -14,7 +14,7 @@ from rich.console import Console
 from strongbox.compliance.checks import CouldNotLook
 from strongbox.compliance.crypto_assets import AES_256, Key, KeyKind, Listing, all_of, collect
 from strongbox.compliance.cryptoperiods import Cryptoperiods, today
-from strongbox.roles.common.settings import SettingsError
+from strongbox.engine.settings import SettingsError
 from strongbox.roles.custody import identity
 from strongbox.roles.custody.assets import wrapping_keys
 from strongbox.roles.custody.service_keys import shared_kms_key

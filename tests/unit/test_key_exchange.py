@@ -11,12 +11,12 @@ from itertools import count
 
 import pytest
 
+from strongbox.engine.plan import ManagedFile
+from strongbox.engine.settings import SettingsError
 from strongbox.protocol import tls_hello
 from strongbox.roles.common.host import key_exchange as on_host
 from strongbox.roles.common.host.key_exchange import Clients, Process
 from strongbox.roles.common.key_exchange import Peer, problems
-from strongbox.roles.common.plan import ManagedFile
-from strongbox.roles.common.settings import SettingsError
 from strongbox.roles.evidence import judge, wire_checks
 from strongbox.roles.evidence.model import Looked, Outcome
 from strongbox.roles.evidence.probes import ask

@@ -28,7 +28,7 @@ from botocore.credentials import Credentials as BotoCredentials
 from hypothesis import given
 from hypothesis import strategies as st
 
-from strongbox.roles.common.plan import Kind, ManagedFile, PathState
+from strongbox.engine.plan import Kind, ManagedFile, PathState
 from strongbox.roles.custody import https, kms_host
 from strongbox.roles.custody.custodian import AtBoot
 from strongbox.roles.custody.protocol import KEY_BYTES, CustodyAway, KeyContext, WrappedKey

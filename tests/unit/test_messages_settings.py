@@ -7,7 +7,7 @@ from strongbox_messages import SettingsError as LibraryError
 from strongbox_messages import settings as library
 from strongbox_messages.by_topic import ByTopic
 
-from strongbox.roles.common.settings import SettingsError
+from strongbox.engine.settings import SettingsError
 from strongbox.roles.messages import files, signing_keys
 from strongbox.roles.messages.settings import MessagesSettings
 from tests.examples import examples

@@ -12,7 +12,7 @@ from unittest.mock import MagicMock
 import pytest
 import yaml
 
-from strongbox.roles.common.settings import SettingsError
+from strongbox.engine.settings import SettingsError
 from strongbox.roles.metrics import files, operations, scrape
 from strongbox.roles.metrics.part import Metrics
 from strongbox.roles.tls import identities, leaf, reading, stores

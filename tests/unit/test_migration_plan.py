@@ -5,8 +5,8 @@ from types import SimpleNamespace
 
 import pytest
 
+from strongbox.engine.host.text_files import properties
 from strongbox.roles.common import lifecycle
-from strongbox.roles.common.host.texts import properties
 from strongbox.roles.migration import deploy, plan
 from strongbox.roles.migration.plan import (
     PROPERTIES,

@@ -3,7 +3,7 @@
 import pytest
 
 from strongbox.declared.cluster import Declared, load
-from strongbox.roles.common.plan import ManagedFile
+from strongbox.engine.plan import ManagedFile
 from strongbox.roles.hardening import files as hardening_files
 from strongbox.roles.kafka import files as kafka_files
 from strongbox.roles.volumes import files as volumes_files

@@ -6,13 +6,13 @@ from pathlib import Path
 
 import pytest
 
+from strongbox.engine import bundler
 from strongbox.protocol.kafka_api import Acl
 from strongbox.roles.access import revocations
 from strongbox.roles.access.host import super_users as probe
 from strongbox.roles.access.host.super_users import SuperUsers
 from strongbox.roles.access.plan import InForce, Wanted, denials, plan, received
 from strongbox.roles.access.revocations import FILE, RevocationListError
-from strongbox.roles.common import programs
 from strongbox.site.access import wanted
 from tests.unit.test_access_settings import cluster
 from tests.unit.test_kafka_files import file, host
@@ -106,4 +106,4 @@ def test_super_users_are_those_that_the_process_started_with(tmp_path, monkeypat
     assert asked() == SuperUsers(outdated=True)
     state["ActiveState"] = "inactive"
     assert asked() == SuperUsers(["User:broker@cluster"])
-    exec(programs.program(Path(probe.__file__)), {"__name__": __name__})
+    exec(bundler.program(Path(probe.__file__)), {"__name__": __name__})

@@ -9,10 +9,10 @@ import pytest
 from click.testing import CliRunner
 
 from strongbox import cli
+from strongbox.engine import bundler
 from strongbox.protocol import kafka_api
 from strongbox.protocol.run_name import named_run
 from strongbox.roles.access.uses import Use, of_applications
-from strongbox.roles.common import programs
 
 
 @pytest.fixture(autouse=True)
@@ -33,7 +33,7 @@ def test_a_program_on_a_host_inherits_the_name(tmp_path):
         '"""Prints."""\nfrom strongbox.protocol.kafka_api import client_id\nprint(client_id())\n'
     )
     with named_run("my deploy: $(new).py"):
-        command = programs.command(program, 600)
+        command = bundler.command(program, 600)
     printed = subprocess.check_output(["sh", "-c", command], text=True)
     assert printed == "strongbox:anna@corp.example.com:my_deploy____new_.py\n"
 

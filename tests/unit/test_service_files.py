@@ -10,8 +10,8 @@ from typing import Any, NamedTuple
 
 import pytest
 
+from strongbox.engine.plan import ManagedDirectory
 from strongbox.roles.common.java_host import UnitGuard, stores_digest_command
-from strongbox.roles.common.plan import ManagedDirectory
 from strongbox.roles.connect import files as connect_files
 from strongbox.roles.controller import files as controller_files
 from strongbox.roles.kafka import files as kafka_files

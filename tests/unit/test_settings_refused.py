@@ -4,8 +4,8 @@ import json
 
 import pytest
 
+from strongbox.engine.settings import SettingsError
 from strongbox.roles.audit.settings import AuditSettings
-from strongbox.roles.common.settings import SettingsError
 from strongbox.roles.custody.settings import CustodySettings
 from strongbox.roles.ebs.settings import EbsSettings
 from strongbox.roles.evidence.settings import EvidenceSettings

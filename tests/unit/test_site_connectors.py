@@ -7,8 +7,8 @@ import pytest
 from pyrage import x25519
 
 from strongbox.declared.cluster import Declared, load
+from strongbox.engine.settings import SettingsError
 from strongbox.roles.access import revocations
-from strongbox.roles.common.settings import SettingsError
 from strongbox.roles.messages import signing_keys
 from strongbox.roles.tls import identities, leaf
 from strongbox.roles.tls.leaf import AuthorityName

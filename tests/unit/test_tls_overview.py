@@ -3,7 +3,7 @@ import datetime
 
 import pytest
 
-from strongbox.roles.common.listener import Listener
+from strongbox.engine.listener import Listener
 from strongbox.roles.tls import overview
 from strongbox.roles.tls.authority import Authorities, Stage
 from strongbox.roles.tls.facts import Served

@@ -6,7 +6,7 @@ from types import SimpleNamespace
 import pytest
 from pyinfra import logger
 
-from strongbox.roles.common.session import RunOptions
+from strongbox.engine.session import RunOptions
 from strongbox.roles.tls import authority, deploy, leaf, operations, reading, stores
 from strongbox.roles.tls.certificates import HostCertificates, Store
 from strongbox.roles.tls.facts import CLOCK, HostStores

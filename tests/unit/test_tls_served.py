@@ -11,7 +11,7 @@ import pytest
 from cryptography import x509
 from cryptography.x509.oid import NameOID
 
-from strongbox.roles.common.listener import Listener
+from strongbox.engine.listener import Listener
 from strongbox.roles.tls import keys, leaf, stores
 from strongbox.roles.tls.facts import ServedState, differences
 from strongbox.roles.tls.findings import StoreObservation

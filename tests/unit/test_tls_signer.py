@@ -13,7 +13,7 @@ from cryptography import x509
 from cryptography.hazmat.primitives import hashes
 from cryptography.hazmat.primitives.serialization import Encoding
 
-from strongbox.roles.common.settings import SettingsError
+from strongbox.engine.settings import SettingsError
 from strongbox.roles.tls import keys, leaf, signer, stores
 from strongbox.roles.tls.external import External
 from strongbox.roles.tls.keys import KeyType

@@ -14,8 +14,8 @@ from types import SimpleNamespace
 import pytest
 from cryptography.hazmat.primitives.serialization import pkcs12
 
-from strongbox.roles.common.facts import END
-from strongbox.roles.common.host.answers import plain
+from strongbox.engine.facts import END
+from strongbox.engine.host.probe_dispatcher import plain
 from strongbox.roles.tls import keys, leaf, stores
 from strongbox.roles.tls.facts import ClockAhead, read_stores, stores_question
 from strongbox.roles.tls.findings import StoreObservation

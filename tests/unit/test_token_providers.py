@@ -8,8 +8,8 @@ import pytest
 from cryptography import x509
 
 from lab.load import read_properties
+from strongbox.engine.settings import SettingsError
 from strongbox.operator_io.secret_source import Secret
-from strongbox.roles.common.settings import SettingsError
 from strongbox.roles.tls import client_bundle, discovery, tokens
 from strongbox.roles.tls.client_bundle import Client, Issuer, Login, create
 from strongbox.roles.tls.token_claims import SUBJECT_CLAIM, user_claims

@@ -15,8 +15,8 @@ import pytest
 from botocore.endpoint_provider import EndpointProvider
 from botocore.loaders import Loader
 
-from strongbox.roles.common.plan import Kind, ManagedFile, PathState
-from strongbox.roles.common.settings import SettingsError
+from strongbox.engine.plan import Kind, ManagedFile, PathState
+from strongbox.engine.settings import SettingsError
 from strongbox.roles.custody.regions import REGION, kms_endpoint
 from strongbox.roles.custody.settings import CustodySettings
 from strongbox.roles.volumes.boot import files, key_service, operations

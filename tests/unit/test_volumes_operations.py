@@ -21,7 +21,7 @@ from pyinfra.api.exceptions import OperationError
 from pyinfra.api.state import StateStage
 from pyinfra.context import ctx_config, ctx_host, ctx_inventory, ctx_state
 
-from strongbox.roles.common.readings import forget
+from strongbox.engine.fact_cache import forget
 from strongbox.roles.custody.protocol import CustodyAway, KeyContext, WrappedKey
 from strongbox.roles.volumes import files
 from strongbox.roles.volumes.files import VolumesHost, known_volumes

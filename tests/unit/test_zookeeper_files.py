@@ -2,7 +2,7 @@ import subprocess
 
 import pytest
 
-from strongbox.roles.common.settings import CommonSettings
+from strongbox.engine.settings import CommonSettings
 from strongbox.roles.tls.stores import StoreType, paths
 from strongbox.roles.zookeeper import files
 from strongbox.roles.zookeeper.files import Layout, ZookeeperHost, four_letter_command, wanted

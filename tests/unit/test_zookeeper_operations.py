@@ -6,9 +6,9 @@ import pytest
 from pyinfra import inventory, state
 from pyinfra.api.exceptions import OperationError
 
+from strongbox.engine.fact_cache import forget
 from strongbox.roles.common import lifecycle
 from strongbox.roles.common.lifecycle import take_over_stores
-from strongbox.roles.common.readings import forget
 from strongbox.roles.zookeeper import deploy
 from strongbox.roles.zookeeper.files import started_with
 from strongbox.roles.zookeeper.host.member import SeenMember

@@ -1,7 +1,7 @@
 """Compares Kafka's topics, ACLs and quotas with the declaration, and applies the differences.
 
 Runs on a broker, as root: ``python3 -I -c THIS QUESTION look|compare|change HOLDER``, see
-`roles.common.programs`. QUESTION says how to connect to the brokers, see `protocol.bootstrap`.
+`engine.bundler`. QUESTION says how to connect to the brokers, see `protocol.bootstrap`.
 The desired state comes on stdin, as `roles.access.plan.Wanted.sent` serializes it.
 
 ``look`` prints the current state and ``compare`` the pending changes, each as a line of JSON.

@@ -6,8 +6,8 @@ import math
 from collections.abc import Iterable, Sequence
 from pathlib import Path
 
+from strongbox.engine import bundler
 from strongbox.protocol.kafka_api import Acl
-from strongbox.roles.common import programs
 
 _PROGRAM = Path(__file__).parent / "change.py"
 _LIMIT_S = 3600  # ten thousand ACLs take minutes
@@ -22,11 +22,11 @@ def command(question: str, step: str, holder: str = "", lasts_s: float = 0) -> s
     Except for ``look``, the command reads the desired state from stdin.
 
     :param question: how to connect to the brokers, from `roles.kafka.commands.question`.
-    :param holder: from `roles.common.operations.lock_holder`; ``change`` stops when that process
+    :param holder: from `engine.operations.lock_holder`; ``change`` stops when that process
         ends.
     :param lasts_s: how long Kafka's throttling is expected to take; extends the timeout.
     """
-    return programs.command(_PROGRAM, _LIMIT_S + math.ceil(2 * lasts_s), question, step, holder)
+    return bundler.command(_PROGRAM, _LIMIT_S + math.ceil(2 * lasts_s), question, step, holder)
 
 
 def hand_over(acls: Iterable[Acl], principal: str, to: str) -> list[Sequence[str]]:

@@ -12,14 +12,7 @@ from pyinfra.api.command import FunctionCommand, StringCommand
 from pyinfra.api.exceptions import OperationError
 from pyinfra.api.operation import operation
 
-from strongbox.operator_io.text import few
-from strongbox.protocol.kafka_api import Acl
-from strongbox.roles.access import revocations
-from strongbox.roles.access.commands import command
-from strongbox.roles.access.operations import in_force
-from strongbox.roles.access.plan import Wanted
-from strongbox.roles.access.revocations import RevocationList, RevocationListError
-from strongbox.roles.common.operations import (
+from strongbox.engine.operations import (
     Commands,
     Unanswered,
     changing,
@@ -27,6 +20,13 @@ from strongbox.roles.common.operations import (
     showing_changes,
     stop_run,
 )
+from strongbox.operator_io.text import few
+from strongbox.protocol.kafka_api import Acl
+from strongbox.roles.access import revocations
+from strongbox.roles.access.commands import command
+from strongbox.roles.access.operations import in_force
+from strongbox.roles.access.plan import Wanted
+from strongbox.roles.access.revocations import RevocationList, RevocationListError
 
 
 @dataclass(frozen=True)

@@ -5,10 +5,10 @@ from __future__ import annotations
 from collections.abc import Iterator, Mapping, Sequence
 
 from strongbox.compliance.checks import Check, CouldNotLook, Judgement, Observed, RoleClaim, counted
-from strongbox.roles.common.asking import Untold
-from strongbox.roles.common.host.system import lines
-from strongbox.roles.common.part import Part
-from strongbox.roles.common.readings import question, recall
+from strongbox.engine.fact_cache import question, recall
+from strongbox.engine.host.commands import lines
+from strongbox.engine.host_role import Part
+from strongbox.engine.probes import Untold
 from strongbox.roles.tls.application_proof import Proof, list_lines
 
 APPLICATIONS = Check(

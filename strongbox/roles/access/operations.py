@@ -14,13 +14,8 @@ from pyinfra.api.exceptions import OperationError
 from pyinfra.api.operation import operation
 from typing_extensions import override
 
-from strongbox.operator_io.text import few
-from strongbox.roles.access import uses
-from strongbox.roles.access.commands import command
-from strongbox.roles.access.plan import PARTS, Wanted
-from strongbox.roles.access.uses import Noted
-from strongbox.roles.common.facts import END, Fact
-from strongbox.roles.common.operations import (
+from strongbox.engine.facts import END, Fact
+from strongbox.engine.operations import (
     Commands,
     Unanswered,
     ask_program,
@@ -29,6 +24,11 @@ from strongbox.roles.common.operations import (
     showing_changes,
     stop_run,
 )
+from strongbox.operator_io.text import few
+from strongbox.roles.access import uses
+from strongbox.roles.access.commands import command
+from strongbox.roles.access.plan import PARTS, Wanted
+from strongbox.roles.access.uses import Noted
 
 _SHOWN = 50
 _LABELS = {"rights": "ACLs"}

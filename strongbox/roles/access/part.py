@@ -7,13 +7,13 @@ from dataclasses import replace
 from functools import partial
 
 from strongbox.compliance.checks import Check, RoleClaim
+from strongbox.engine.host_role import Part
 from strongbox.operator_io.text import few
 from strongbox.roles.access import enforcement, words
 from strongbox.roles.access.enforcement import Revocations
 from strongbox.roles.access.operations import compared
 from strongbox.roles.access.plan import Topic, Wanted
 from strongbox.roles.access.settings import AccessSettings
-from strongbox.roles.common.part import Part
 
 DECLARED = Check(
     "access.declared",

@@ -8,12 +8,12 @@ from typing import Annotated, ClassVar, Self
 
 from pydantic import AfterValidator, AliasChoices, BeforeValidator, Field, model_validator
 
+from strongbox.engine.setting_aliases import RenamedValue
+from strongbox.engine.settings import CLIENT_NAME, Names, RoleSettings, Settings, split_names
 from strongbox.protocol.kafka_api import Acl
 from strongbox.roles.access import words
 from strongbox.roles.access.plan import CLUSTER, INTERNAL, PARTS
 from strongbox.roles.common import kafka_configs
-from strongbox.roles.common.aliases import RenamedValue
-from strongbox.roles.common.settings import CLIENT_NAME, Names, RoleSettings, Settings, split_names
 
 # Names from `strongbox client` and kafka_users, and the principals of operators and hosts.
 _PRINCIPAL = re.compile(

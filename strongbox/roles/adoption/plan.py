@@ -5,9 +5,9 @@ from __future__ import annotations
 from collections.abc import Collection, Iterable, Mapping, Sequence
 from dataclasses import dataclass, field
 
+from strongbox.engine.plan import Takeover
 from strongbox.operator_io.text import few
 from strongbox.protocol.kafka_api import MIN_ISR, OF_TOPIC, Setting
-from strongbox.roles.common.plan import Takeover
 
 Phase = Takeover
 

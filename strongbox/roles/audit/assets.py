@@ -6,9 +6,9 @@ from collections.abc import Iterator
 from dataclasses import replace
 
 from strongbox.compliance.crypto_assets import Asset, KeyKind, Protocol
+from strongbox.engine.host_role import Part
 from strongbox.roles.audit import files
 from strongbox.roles.audit.part import Audit
-from strongbox.roles.common.part import Part
 from strongbox.roles.tls.assets import certificate_asset
 
 

@@ -6,6 +6,9 @@ import time
 from collections.abc import Sequence
 
 from strongbox.compliance.checks import CouldNotLook, Judgement, Observed, counted
+from strongbox.engine import fact_cache
+from strongbox.engine.fact_cache import recall
+from strongbox.engine.operations import known
 from strongbox.operator_io.secret_source import SecretError, from_command
 from strongbox.roles.audit import records
 from strongbox.roles.audit.checkpoints import Checkpoint, by_log, format_checkpoint
@@ -13,9 +16,6 @@ from strongbox.roles.audit.files import CONFIG, AuditHost
 from strongbox.roles.audit.host.arrival import Trail, arrives, new_mark, trail
 from strongbox.roles.audit.host.chain import BEGINS_AFTER, MATCHES
 from strongbox.roles.audit.operations import question
-from strongbox.roles.common import readings
-from strongbox.roles.common.operations import known
-from strongbox.roles.common.readings import recall
 
 LATE_S = 300
 _ARRIVES_S, _FOUND_S, _ASKS_S = 30, 60, 2
@@ -27,7 +27,7 @@ def inspect_logs(name: str, checkpoints: Sequence[Checkpoint]) -> Trail:
     """Probe a host's audit logs. The result is cached for all checks."""
     blank = Trail(silent=False, waits_s=0, reason="", kept_s=None)
     oldest = min((item.time for item in checkpoints), default=0)
-    probe = readings.question(trail, CONFIG, by_log(checkpoints), oldest, blank=blank)
+    probe = fact_cache.question(trail, CONFIG, by_log(checkpoints), oldest, blank=blank)
     return known(recall(probe, name), "the audit log")
 
 
@@ -115,7 +115,7 @@ def check_sent(seen: Trail, host: AuditHost) -> Judgement:
 def check_arrival(name: str, host: AuditHost) -> Judgement:
     """Log a test event on the host, and check that it reaches the SIEM."""
     mark, siem = new_mark(), host.settings.siem
-    probe = readings.question(arrives, CONFIG, mark, _ARRIVES_S, blank="no test event was logged")
+    probe = fact_cache.question(arrives, CONFIG, mark, _ARRIVES_S, blank="no test event was logged")
     if problem := known(recall(probe, name), "the delivery status of the test event"):
         return Judgement([problem], "")
     if host.settings.found:

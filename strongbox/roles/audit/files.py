@@ -13,12 +13,12 @@ from pathlib import Path
 
 from cryptography import x509
 
+from strongbox.engine.bundler import program
+from strongbox.engine.plan import ManagedDirectory, ManagedFile
+from strongbox.engine.settings import SettingsError
 from strongbox.operator_io.secret_source import SecretError, from_file
 from strongbox.roles.audit.settings import AuditSettings
 from strongbox.roles.common.java_host import templates
-from strongbox.roles.common.plan import ManagedDirectory, ManagedFile
-from strongbox.roles.common.programs import program
-from strongbox.roles.common.settings import SettingsError
 from strongbox.roles.tls import stores
 from strongbox.roles.tls.stores import StoreError
 

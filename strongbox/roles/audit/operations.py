@@ -6,19 +6,19 @@ from pyinfra import host
 from pyinfra.api.command import StringCommand
 from pyinfra.api.operation import operation
 
+from strongbox.engine import fact_cache
+from strongbox.engine.fact_cache import Question
+from strongbox.engine.facts import shell_words
+from strongbox.engine.operations import Commands, changing, observed, settled
+from strongbox.engine.plan import Kind, plan_paths
 from strongbox.roles.audit.files import UNIT, AuditHost, unused, wanted
 from strongbox.roles.audit.host.sender import sends
-from strongbox.roles.common import readings
-from strongbox.roles.common.facts import shell_words
-from strongbox.roles.common.operations import Commands, changing, observed, settled
-from strongbox.roles.common.plan import Kind, plan_paths
-from strongbox.roles.common.readings import Question
 from strongbox.roles.common.service import BESIDE_S, start_commands
 
 
 def question(node: AuditHost) -> Question[bool]:
     """Return a probe for whether the audit forwarder is running with its current files."""
-    return readings.question(sends, UNIT, [item.path for item in wanted(node)], blank=False)
+    return fact_cache.question(sends, UNIT, [item.path for item in wanted(node)], blank=False)
 
 
 @operation()

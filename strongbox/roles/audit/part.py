@@ -9,15 +9,15 @@ from typing import Any
 from pyinfra import logger
 
 from strongbox.compliance.checks import Check, RoleClaim, switched_off
+from strongbox.engine.fact_cache import Question
+from strongbox.engine.host_role import Part
+from strongbox.engine.plan import ManagedDirectory, ManagedFile
 from strongbox.operator_io.text import few
 from strongbox.roles.audit import deploy, evidence, files, identity
 from strongbox.roles.audit.checkpoints import Checkpoint, parse_checkpoints
 from strongbox.roles.audit.files import AuditHost
 from strongbox.roles.audit.host.arrival import Trail
 from strongbox.roles.audit.operations import question
-from strongbox.roles.common.part import Part
-from strongbox.roles.common.plan import ManagedDirectory, ManagedFile
-from strongbox.roles.common.readings import Question
 from strongbox.roles.tls import leaf
 from strongbox.roles.tls.certificates import Store
 from strongbox.system.distros import Need

@@ -7,8 +7,8 @@ from typing import Annotated, ClassVar
 
 from pydantic import AfterValidator, AliasChoices, BeforeValidator, Field
 
+from strongbox.engine.settings import HOSTNAME, RoleSettings
 from strongbox.operator_io.secret_source import command_words
-from strongbox.roles.common.settings import HOSTNAME, RoleSettings
 
 _RECEIVER = re.compile(r"(relp|syslog)://([^:/@]+):([0-9]{1,5})")
 

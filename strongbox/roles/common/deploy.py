@@ -5,8 +5,8 @@ from __future__ import annotations
 from collections.abc import Sequence
 from dataclasses import dataclass
 
-from strongbox.roles.common.operations import host_base, installed_archive, managed_paths
-from strongbox.roles.common.plan import ManagedDirectory
+from strongbox.engine.operations import host_base, installed_archive, managed_paths
+from strongbox.engine.plan import ManagedDirectory
 from strongbox.system.archive import Archive
 
 

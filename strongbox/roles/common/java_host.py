@@ -16,12 +16,12 @@ from typing import Annotated, Any, ClassVar, Protocol
 from jinja2 import Environment, FileSystemLoader, StrictUndefined
 from pydantic import AfterValidator, Field
 
+from strongbox.engine.plan import ManagedDirectory, ManagedFile
+from strongbox.engine.settings import CommonSettings, RoleSettings
 from strongbox.roles.common import jvm
 from strongbox.roles.common.host.service import RENEWED as RENEWED
 from strongbox.roles.common.host.service import STORES as STORES
-from strongbox.roles.common.plan import ManagedDirectory, ManagedFile
 from strongbox.roles.common.redacted_log import RedactedLog
-from strongbox.roles.common.settings import CommonSettings, RoleSettings
 from strongbox.system.archive import check_digest, check_source
 
 

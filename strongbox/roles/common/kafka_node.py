@@ -11,8 +11,8 @@ from dataclasses import dataclass, field
 from pathlib import Path, PurePosixPath
 from typing import Any
 
+from strongbox.engine import bundler
 from strongbox.protocol.bootstrap import BROKER_PRINCIPAL as BROKER_PRINCIPAL
-from strongbox.roles.common import programs
 from strongbox.roles.common.java_host import JavaHost, Store, unmounted
 
 PROVIDER = "org.apache.kafka.common.config.provider.DirectoryConfigProvider"
@@ -80,7 +80,7 @@ class Ensemble:
             "chroot": self.chroot,
             **identity(self.store),
         })  # fmt: skip
-        return programs.command(_ASK_ZOOKEEPER, _ASK_S, question, step)
+        return bundler.command(_ASK_ZOOKEEPER, _ASK_S, question, step)
 
 
 @dataclass(frozen=True)
@@ -146,7 +146,7 @@ class Quorum:
 
         It ends within two minutes.
         """
-        return programs.command(_ASK, _ASK_S, json.dumps(self.question), step)
+        return bundler.command(_ASK, _ASK_S, json.dumps(self.question), step)
 
     def format_command(
         self,

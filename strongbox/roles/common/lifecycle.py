@@ -18,9 +18,8 @@ from pyinfra.api.exceptions import OperationError
 from pyinfra.api.operation import operation
 
 from strongbox.compat.arguments import formerly
-from strongbox.roles.common.batches import Placement
-from strongbox.roles.common.java_host import RENEWED, JavaHost, stores_digest_command
-from strongbox.roles.common.operations import (
+from strongbox.engine.fact_cache import Question, ask, recall
+from strongbox.engine.operations import (
     Commands,
     barrier,
     changing,
@@ -30,14 +29,10 @@ from strongbox.roles.common.operations import (
     once,
     settled,
 )
-from strongbox.roles.common.plan import (
-    ManagedDirectory,
-    ManagedFile,
-    Phase,
-    Start,
-    empty_after_all,
-)
-from strongbox.roles.common.readings import Question, ask, recall
+from strongbox.engine.plan import ManagedDirectory, ManagedFile, Phase, Start, empty_after_all
+from strongbox.engine.wait_status import waiting_for
+from strongbox.roles.common.batches import Placement
+from strongbox.roles.common.java_host import RENEWED, JavaHost, stores_digest_command
 from strongbox.roles.common.rounds import Rounds
 from strongbox.roles.common.service import (
     Service,
@@ -47,7 +42,6 @@ from strongbox.roles.common.service import (
     start_commands,
 )
 from strongbox.roles.common.turns import Server, foretold, next_turn
-from strongbox.roles.common.waiting import waiting_for
 
 T = TypeVar("T")
 Node = TypeVar("Node", bound=JavaHost)

@@ -1,6 +1,6 @@
 """Relays Kafka requests from the operator's machine to the brokers, and their responses back.
 
-Runs on a broker, as root: ``python3 -I -c THIS QUESTION``, see `roles.common.programs`. QUESTION is
+Runs on a broker, as root: ``python3 -I -c THIS QUESTION``, see `engine.bundler`. QUESTION is
 that of `protocol.bootstrap`. Frames come on stdin, by server: ``{"HOST:PORT": [FRAME, …]}`` in
 base64. The responses are printed in the same form, with an error text in place of a failed server's
 list.

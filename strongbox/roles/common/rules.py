@@ -9,10 +9,10 @@ from typing import Any
 
 from pyinfra import logger
 
+from strongbox.engine.fact_cache import Question, question, recall
+from strongbox.engine.host_role import Part
+from strongbox.engine.operations import known, refuse
 from strongbox.roles.common.host.rules import Rules, rules
-from strongbox.roles.common.operations import known, refuse
-from strongbox.roles.common.part import Part
-from strongbox.roles.common.readings import Question, question, recall
 from strongbox.system.archive import SOFTWARE
 
 #: A folder with programs that services read, in addition to the declared ones.

@@ -6,11 +6,11 @@ from __future__ import annotations
 
 from pyinfra.api.command import StringCommand
 
+from strongbox.engine.operations import Commands
+from strongbox.engine.wait_status import WaitCommand
 from strongbox.roles.common.host.service import RENEWED, STORES
 from strongbox.roles.common.host.service import Service as Service  # re-exported
 from strongbox.roles.common.java_host import unmounted
-from strongbox.roles.common.operations import Commands
-from strongbox.roles.common.waiting import WaitCommand
 
 #: Shell for the seconds since boot, a clock that cannot be set.
 UPTIME = "$(cut -d . -f 1 /proc/uptime)"

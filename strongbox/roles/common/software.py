@@ -7,10 +7,10 @@ from functools import cached_property, partial
 from typing import Any
 
 from strongbox.compliance.checks import Check, Observed, RoleClaim
-from strongbox.roles.common.operations import system
-from strongbox.roles.common.part import Part
-from strongbox.roles.common.plan import ManagedDirectory, ManagedFile
-from strongbox.roles.common.readings import Question
+from strongbox.engine.fact_cache import Question
+from strongbox.engine.host_role import Part
+from strongbox.engine.operations import system
+from strongbox.engine.plan import ManagedDirectory, ManagedFile
 from strongbox.system import archive
 
 SPACE = Check(

@@ -7,7 +7,7 @@ from collections.abc import Sequence
 from pyinfra import inventory
 
 from strongbox.compliance.checks import CouldNotLook, Judgement, Observed
-from strongbox.roles.common.asking import Untold
+from strongbox.engine.probes import Untold
 from strongbox.roles.connect.facts import operators_question, refused_question
 from strongbox.roles.connect.files import ConnectHost
 

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 
-from strongbox.roles.common.readings import Question, question
+from strongbox.engine.fact_cache import Question, question
 from strongbox.roles.connect.files import ConnectHost
 from strongbox.roles.connect.host.worker import SeenWorker as SeenWorker
 from strongbox.roles.connect.host.worker import enforced_list, refuses, unwell, worker

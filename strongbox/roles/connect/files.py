@@ -6,6 +6,7 @@ from collections.abc import Sequence
 from dataclasses import dataclass, field
 from pathlib import Path
 
+from strongbox.engine.plan import ManagedDirectory, ManagedFile
 from strongbox.roles.common.java_host import (
     Folders,
     JavaHost,
@@ -15,7 +16,6 @@ from strongbox.roles.common.java_host import (
     templates,
 )
 from strongbox.roles.common.kafka_node import PROVIDER, TLS13
-from strongbox.roles.common.plan import ManagedDirectory, ManagedFile
 from strongbox.roles.connect.operators import LIST, Operators
 from strongbox.roles.connect.settings import ConnectSettings
 from strongbox.system.archive import SOFTWARE

@@ -7,11 +7,11 @@ from pathlib import Path
 
 from pyinfra import inventory
 
-from strongbox.roles.common import programs
+from strongbox.engine import bundler
+from strongbox.engine.operations import known
+from strongbox.engine.plan import Refusal
 from strongbox.roles.common.jvm import listens_command
 from strongbox.roles.common.lifecycle import Lifecycle
-from strongbox.roles.common.operations import known
-from strongbox.roles.common.plan import Refusal
 from strongbox.roles.connect import plan
 from strongbox.roles.connect.facts import SeenWorker, others_question, worker_question
 from strongbox.roles.connect.files import ConnectHost, started_with, wanted
@@ -23,7 +23,7 @@ _READY_S = 30
 
 def ready_command(node: ConnectHost) -> str:
     """Return a root shell command that succeeds once the worker is healthy."""
-    health_check = programs.command(_READY, _READY_S, node.server, *node.identity)
+    health_check = bundler.command(_READY, _READY_S, node.server, *node.identity)
     return f"{listens_command(node.worker.port)} && {health_check} 2>/dev/null"
 
 

@@ -6,7 +6,7 @@ from collections.abc import Iterable
 from functools import partial
 
 from strongbox.compliance.checks import Check, RoleClaim
-from strongbox.roles.common.part import Part
+from strongbox.engine.host_role import Part
 from strongbox.roles.connect import evidence
 
 REST = Check(

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Mapping
 from enum import Enum
 
-from strongbox.roles.common.plan import Refusal
+from strongbox.engine.plan import Refusal
 
 
 class Reason(Enum):

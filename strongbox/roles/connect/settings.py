@@ -9,9 +9,9 @@ from typing import Annotated, ClassVar
 from pydantic import AfterValidator, BeforeValidator, Field
 from typing_extensions import override
 
+from strongbox.engine.settings import Names, Port, disagreements
 from strongbox.roles.common import jvm, kafka_configs
 from strongbox.roles.common.java_host import ServiceSettings
-from strongbox.roles.common.settings import Names, Port, disagreements
 
 _LEAST_HEAP_MIB = 256
 _ARCHIVE = ("archive", "archive_sha512")

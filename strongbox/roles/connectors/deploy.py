@@ -7,7 +7,7 @@ from collections.abc import Callable, Mapping
 from pyinfra import host
 from pyinfra.api.exceptions import OperationError
 
-from strongbox.roles.common.operations import barrier, in_run, once, refuse
+from strongbox.engine.operations import barrier, in_run, once, refuse
 from strongbox.roles.connectors.host.rest import Question
 from strongbox.roles.connectors.operations import (
     Declared,

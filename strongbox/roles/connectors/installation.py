@@ -8,10 +8,10 @@ from pyinfra import host, logger
 from pyinfra.api.command import StringCommand
 from pyinfra.api.operation import operation
 
+from strongbox.engine.fact_cache import question
+from strongbox.engine.operations import Commands, changing, known, observed, once, refuse
+from strongbox.engine.plan import Kind
 from strongbox.operator_io.text import few
-from strongbox.roles.common.operations import Commands, changing, known, observed, once, refuse
-from strongbox.roles.common.plan import Kind
-from strongbox.roles.common.readings import question
 from strongbox.roles.connect.files import USER
 from strongbox.roles.connectors.host.libs import classes_in, configured_libs
 from strongbox.roles.connectors.host.unpack import layout

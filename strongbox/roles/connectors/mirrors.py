@@ -8,8 +8,8 @@ from __future__ import annotations
 from collections.abc import Mapping, Sequence
 from pathlib import Path
 
+from strongbox.engine.settings import SettingsError
 from strongbox.operator_io.text import decode
-from strongbox.roles.common.settings import SettingsError
 from strongbox.roles.connectors.settings import (
     Connector,
     ConnectorsSettings,

@@ -13,10 +13,8 @@ from pyinfra.api.command import FunctionCommand, StringCommand
 from pyinfra.api.exceptions import OperationError
 from pyinfra.api.operation import operation
 
-from strongbox.operator_io.errors import OperatorError
-from strongbox.operator_io.text import few
-from strongbox.roles.common import programs
-from strongbox.roles.common.operations import (
+from strongbox.engine import bundler
+from strongbox.engine.operations import (
     Commands,
     Unanswered,
     ask_program,
@@ -24,6 +22,8 @@ from strongbox.roles.common.operations import (
     lock_holder,
     showing_changes,
 )
+from strongbox.operator_io.errors import OperatorError
+from strongbox.operator_io.text import few
 from strongbox.roles.connectors.host.rest import Question
 from strongbox.roles.connectors.plan import Config
 
@@ -63,12 +63,12 @@ class Declared:
 
 
 def keep_command(step: str, folder: str, group: str) -> str:
-    return programs.command(_HERE / "keep.py", _KEEPS_S, step, folder, group)
+    return bundler.command(_HERE / "keep.py", _KEEPS_S, step, folder, group)
 
 
 def command(question: Question, step: str, holder: str = "") -> str:
     """Return the shell command that runs one step of `host.change` on a worker, as root."""
-    return programs.command(
+    return bundler.command(
         _HERE / "change.py", _LIMIT_S, json.dumps(question._asdict()), step, holder
     )
 

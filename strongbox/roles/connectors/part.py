@@ -8,9 +8,9 @@ from functools import cached_property, partial
 from typing import Any
 
 from strongbox.compliance.checks import Check, Judgement, Observed, RoleClaim, counted
-from strongbox.roles.common.operations import installed_archive
-from strongbox.roles.common.part import Part
-from strongbox.roles.common.plan import ManagedDirectory
+from strongbox.engine.host_role import Part
+from strongbox.engine.operations import installed_archive
+from strongbox.engine.plan import ManagedDirectory
 from strongbox.roles.connect.files import USER, Worker
 from strongbox.roles.connectors.host.rest import Question
 from strongbox.roles.connectors.installation import built_converter, check_plugin

@@ -16,7 +16,7 @@ from pathlib import Path
 
 from typing_extensions import override
 
-from strongbox.roles.common import programs
+from strongbox.engine import bundler
 from strongbox.roles.connect.files import PLUGINS
 from strongbox.system.archive import Archive
 
@@ -67,7 +67,7 @@ class PluginArchive(Archive):
     @property
     @override
     def unpack_command(self) -> str:
-        unpack = programs.command(_HERE / "host/unpack.py", _UNPACKS_S)
+        unpack = bundler.command(_HERE / "host/unpack.py", _UNPACKS_S)
         return f'{unpack} "$work/archive" "$work/dist"{" jar" * self.is_jar}'
 
     @property

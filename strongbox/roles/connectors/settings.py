@@ -11,11 +11,11 @@ from typing import Annotated, ClassVar, Self
 from pydantic import AfterValidator, AliasChoices, BeforeValidator, Field, model_validator
 from typing_extensions import override
 
+from strongbox.engine.settings import RoleSettings, Settings, client_name
 from strongbox.operator_io import secret_source
 from strongbox.operator_io.secret_source import Secret, SecretError, command_words
 from strongbox.operator_io.text import decode, trim
 from strongbox.roles.common import kafka_configs
-from strongbox.roles.common.settings import RoleSettings, Settings, client_name
 from strongbox.roles.connectors.plaintext import embeds_secret, is_secret
 from strongbox.system.archive import check_digest, check_source
 

@@ -9,10 +9,10 @@ from pyinfra import host
 from pyinfra.api.exceptions import OperationError
 
 from strongbox.compat.arguments import formerly
+from strongbox.engine.operations import Commands, barrier, in_run
+from strongbox.engine.plan import Refusal
 from strongbox.roles.common.kafka_node import Quorum
 from strongbox.roles.common.lifecycle import OfHost
-from strongbox.roles.common.operations import Commands, barrier, in_run
-from strongbox.roles.common.plan import Refusal
 from strongbox.roles.controller import plan
 from strongbox.roles.controller.facts import SeenController
 from strongbox.roles.controller.operations import (

@@ -2,9 +2,9 @@
 
 from __future__ import annotations
 
+from strongbox.engine.fact_cache import Question, question
 from strongbox.protocol.kafka_api import SeenQuorum
 from strongbox.roles.common.kafka_node import Quorum
-from strongbox.roles.common.readings import Question, question
 from strongbox.roles.controller.files import ControllerHost
 from strongbox.roles.controller.host.controller import SeenController as SeenController
 from strongbox.roles.controller.host.controller import active_quorum, controller

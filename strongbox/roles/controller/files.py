@@ -6,6 +6,7 @@ from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
 from pathlib import Path
 
+from strongbox.engine.plan import ManagedDirectory, ManagedFile
 from strongbox.roles.common.java_host import Folders, JavaHost, Rendered, store_type, templates
 from strongbox.roles.common.kafka_node import (
     BROKER_PRINCIPAL,
@@ -16,7 +17,6 @@ from strongbox.roles.common.kafka_node import (
     Quorum,
     rule,
 )
-from strongbox.roles.common.plan import ManagedDirectory, ManagedFile
 from strongbox.roles.controller.settings import ControllerSettings
 
 USER = ControllerSettings.unit

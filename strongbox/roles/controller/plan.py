@@ -6,9 +6,9 @@ from base64 import urlsafe_b64encode
 from collections.abc import Collection, Mapping
 from enum import Enum
 
+from strongbox.engine.plan import Refusal, majority
 from strongbox.protocol.kafka_api import FORGETS, SeenQuorum
 from strongbox.roles.common.kafka_configs import RELEASES
-from strongbox.roles.common.plan import Refusal, majority
 from strongbox.roles.common.service import Service
 
 

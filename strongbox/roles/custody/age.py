@@ -18,8 +18,8 @@ import pyrage
 from pydantic import AfterValidator, BeforeValidator, Field, model_validator
 from pyrage import x25519
 
+from strongbox.engine.settings import Names
 from strongbox.operator_io.secret_source import Source, command_words
-from strongbox.roles.common.settings import Names
 from strongbox.roles.custody import checks, identity
 from strongbox.roles.custody.custodian import Custodian
 from strongbox.roles.custody.identity import Identities

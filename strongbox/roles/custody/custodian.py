@@ -12,6 +12,7 @@ from typing import Any, ClassVar
 from cryptography.hazmat.primitives.serialization import Encoding
 from pydantic import Field
 
+from strongbox.engine.settings import RoleSettings
 from strongbox.operator_io import secret_source
 from strongbox.operator_io.certificate_files import (
     CertificateFileError,
@@ -19,7 +20,6 @@ from strongbox.operator_io.certificate_files import (
     read_certificates,
 )
 from strongbox.operator_io.secret_source import SecretError
-from strongbox.roles.common.settings import RoleSettings
 from strongbox.roles.custody import checks
 from strongbox.roles.custody.protocol import Custody, CustodyError, KeyContext, WrappedKey
 

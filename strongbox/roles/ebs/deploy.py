@@ -7,8 +7,8 @@ from collections.abc import Callable, Collection, Mapping, Sequence
 from pyinfra import host
 from pyinfra.api.exceptions import OperationError
 
+from strongbox.engine.operations import barrier, in_run, once
 from strongbox.roles.common.lifecycle import turn_by_turn
-from strongbox.roles.common.operations import barrier, in_run, once
 from strongbox.roles.common.turns import Server, foretold
 from strongbox.roles.ebs import work
 from strongbox.roles.ebs.operations import (

@@ -9,7 +9,7 @@ from pathlib import Path
 from pyinfra.api.command import QuoteString, StringCommand
 from typing_extensions import override
 
-from strongbox.roles.common.facts import END, Fact, shell_words
+from strongbox.engine.facts import END, Fact, shell_words
 from strongbox.roles.ebs.plan import NvmeDisk
 
 ROOT = ""

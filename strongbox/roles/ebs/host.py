@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Mapping
 from dataclasses import dataclass
 
-from strongbox.roles.common.plan import ManagedDirectory, ManagedFile
+from strongbox.engine.plan import ManagedDirectory, ManagedFile
 from strongbox.roles.ebs.model import Place
 from strongbox.roles.ebs.settings import EbsSettings
 

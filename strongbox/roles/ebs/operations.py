@@ -13,8 +13,7 @@ from pyinfra.api.exceptions import OperationError
 from pyinfra.api.operation import operation
 
 from strongbox.compat.arguments import formerly
-from strongbox.operator_io.errors import OperatorError
-from strongbox.roles.common.operations import (
+from strongbox.engine.operations import (
     Commands,
     known,
     managed_paths,
@@ -22,7 +21,8 @@ from strongbox.roles.common.operations import (
     refuse,
     showing_changes,
 )
-from strongbox.roles.common.session import options
+from strongbox.engine.session import options
+from strongbox.operator_io.errors import OperatorError
 from strongbox.roles.ebs import work
 from strongbox.roles.ebs.aws import Aws
 from strongbox.roles.ebs.facts import ROOT, HostDisks, Seen, Succeeds, script

@@ -8,7 +8,7 @@ from typing import Annotated, ClassVar, Literal
 
 from pydantic import AfterValidator, Field, model_validator
 
-from strongbox.roles.common.settings import RoleSettings, Settings, disagreements, duplicates
+from strongbox.engine.settings import RoleSettings, Settings, disagreements, duplicates
 from strongbox.roles.custody.regions import REGION
 
 KEY_ARN = re.compile(r"arn:aws[a-z-]*:kms:([a-z0-9-]+):([0-9]{12}):key/[A-Za-z0-9-]+")

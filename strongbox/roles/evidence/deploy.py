@@ -16,9 +16,9 @@ from pyinfra.api.exceptions import OperationError, PyinfraError
 from rich.console import Console
 
 from strongbox.compliance.crypto_assets import Listing
-from strongbox.roles.common.operations import in_run, observed, once, write_command
-from strongbox.roles.common.plan import ManagedFile
-from strongbox.roles.common.session import options
+from strongbox.engine.operations import in_run, observed, once, write_command
+from strongbox.engine.plan import ManagedFile
+from strongbox.engine.session import options
 from strongbox.roles.evidence import judge, port_assets, proof
 from strongbox.roles.evidence.facts import Probe, ports, question, understood
 from strongbox.roles.evidence.kept import first_listed

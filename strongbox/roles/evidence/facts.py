@@ -12,9 +12,9 @@ from pydantic import TypeAdapter, ValidationError
 from pyinfra.api.command import QuoteString, StringCommand
 from typing_extensions import TypedDict, override
 
-from strongbox.roles.common import programs
-from strongbox.roles.common.facts import END, Fact
-from strongbox.roles.common.plan import ManagedDirectory
+from strongbox.engine import bundler
+from strongbox.engine.facts import END, Fact
+from strongbox.engine.plan import ManagedDirectory
 from strongbox.roles.evidence import broker_checks
 from strongbox.roles.evidence.judge import Target
 from strongbox.roles.evidence.model import CouldNotLook, Expected
@@ -110,7 +110,7 @@ class Probe(Fact[Mapping[str, Any]]):
 
     @override
     def command(self, program: str) -> StringCommand:
-        text = programs.program(_PROBES / f"{program}.py")
+        text = bundler.program(_PROBES / f"{program}.py")
         # Capture stderr too, so that a failure becomes the response.
         return StringCommand("python3 -I -c", QuoteString(text), "2>&1; echo", END)
 

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterator
 
 from strongbox.compliance.checks import Observed
-from strongbox.roles.common.plan import Kind, ManagedDirectory, ManagedFile, PathState
+from strongbox.engine.plan import Kind, ManagedDirectory, ManagedFile, PathState
 from strongbox.roles.evidence.checking import Judge, Seen, check, read, several
 from strongbox.roles.evidence.model import CouldNotLook, Expected, Judgement
 from strongbox.system.archive import SOFTWARE

@@ -12,7 +12,7 @@ from itertools import groupby
 from typing import NamedTuple
 
 from strongbox.compliance.checks import counted
-from strongbox.roles.common.aliases import respell
+from strongbox.engine.setting_aliases import respell
 from strongbox.roles.evidence.kept import Kept, KeptAnswer, KeptClaim
 from strongbox.roles.evidence.model import Outcome, setting_of, worst
 from strongbox.roles.evidence.report import page

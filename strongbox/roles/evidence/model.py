@@ -17,8 +17,8 @@ from strongbox.compliance.checks import Observed as Observed
 from strongbox.compliance.checks import RoleClaim as RoleClaim
 from strongbox.compliance.crypto_assets import Listing
 from strongbox.compliance.cryptoperiods import Cryptoperiods
-from strongbox.roles.common.listener import Listener
-from strongbox.roles.common.plan import ManagedDirectory, ManagedFile
+from strongbox.engine.listener import Listener
+from strongbox.engine.plan import ManagedDirectory, ManagedFile
 
 
 class Outcome(StrEnum):

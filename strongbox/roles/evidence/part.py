@@ -10,7 +10,7 @@ from pyinfra import inventory
 from strongbox.compliance import cryptoperiods
 from strongbox.compliance.checks import Judgement, RoleClaim, switched_off
 from strongbox.compliance.crypto_assets import Algorithm, Asset, Key, KeyExchange, Protocol
-from strongbox.roles.common.part import Part
+from strongbox.engine.host_role import Part
 from strongbox.roles.evidence import kept
 from strongbox.roles.evidence.key_age import KEY_AGE, check_ages
 

@@ -10,8 +10,8 @@ from typing import Any
 from pydantic import BaseModel, ValidationError
 
 from strongbox.compliance.crypto_assets import Algorithm, KeyExchange, Listing, Protocol
+from strongbox.engine.listener import Listener
 from strongbox.protocol.tls_hello import HYBRID_GROUPS
-from strongbox.roles.common.listener import Listener
 from strongbox.roles.evidence.model import Expected
 
 _PURPOSES = {"quorum": "ZooKeeper quorum", "zookeeper": "ZooKeeper clients", "https": "HTTPS"}

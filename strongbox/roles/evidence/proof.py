@@ -23,9 +23,9 @@ from pyinfra import inventory, logger
 from pyinfra.api.exceptions import PyinfraError
 
 from strongbox.compliance.checks import Observed
-from strongbox.roles.common.operations import Unanswered, run_hidden
+from strongbox.engine.operations import Unanswered, run_hidden
+from strongbox.engine.session import options
 from strongbox.roles.common.service import UPTIME
-from strongbox.roles.common.session import options
 from strongbox.roles.common.turns import Server, foretold
 from strongbox.roles.evidence import judge
 from strongbox.roles.evidence.model import Answer, Check, CouldNotLook, Expected, Judgement, Outcome

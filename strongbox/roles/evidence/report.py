@@ -19,8 +19,8 @@ from rich.text import Text
 from strongbox import version
 from strongbox.compliance.checks import counted
 from strongbox.compliance.crypto_assets import Listing
+from strongbox.engine.plan import PathState
 from strongbox.operator_io import atomic_write
-from strongbox.roles.common.plan import PathState
 from strongbox.roles.evidence.cbom import as_cbom
 from strongbox.roles.evidence.inventory import Inventory
 from strongbox.roles.evidence.judge import CLEAN, COULD_NOT_TELL, verdict

@@ -10,7 +10,7 @@ from pydantic import AfterValidator, BeforeValidator, Field
 
 from strongbox.compliance.crypto_assets import KeyKind
 from strongbox.compliance.cryptoperiods import Cryptoperiods
-from strongbox.roles.common.settings import WEAKER, Names, RoleSettings, Settings
+from strongbox.engine.settings import WEAKER, Names, RoleSettings, Settings
 from strongbox.roles.evidence.requirements import TEXTS
 
 

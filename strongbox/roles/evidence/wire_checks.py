@@ -13,8 +13,8 @@ from cryptography import x509
 from cryptography.exceptions import InvalidSignature, UnsupportedAlgorithm
 
 from strongbox.compliance.checks import counted
+from strongbox.engine.listener import LOGIN, Listener
 from strongbox.protocol.tls_hello import HYBRID_GROUPS
-from strongbox.roles.common.listener import LOGIN, Listener
 from strongbox.roles.evidence.checking import Judge, check, made_in, several
 from strongbox.roles.evidence.model import CouldNotLook, Expected, Judgement
 

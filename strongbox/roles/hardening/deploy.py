@@ -8,7 +8,7 @@ from collections.abc import Callable, Mapping
 
 from pyinfra import host
 
-from strongbox.roles.common.operations import managed_paths, system
+from strongbox.engine.operations import managed_paths, system
 from strongbox.roles.hardening import heap
 from strongbox.roles.hardening.files import HardenedHost, not_restarted, wanted
 from strongbox.roles.hardening.operations import (

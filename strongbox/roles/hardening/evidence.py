@@ -5,8 +5,8 @@ from __future__ import annotations
 from collections.abc import Collection
 
 from strongbox.compliance.checks import CouldNotLook, Observed
-from strongbox.roles.common.operations import known, system
-from strongbox.roles.common.readings import question, recall
+from strongbox.engine.fact_cache import question, recall
+from strongbox.engine.operations import known, system
 from strongbox.roles.hardening import plan
 from strongbox.roles.hardening.facts import kernel_question
 from strongbox.roles.hardening.files import NO_DUMPS

@@ -8,9 +8,9 @@ from collections.abc import Sequence
 
 from pyinfra.api.command import StringCommand
 
-from strongbox.roles.common.facts import shell_words
-from strongbox.roles.common.operations import system
-from strongbox.roles.common.readings import Question, question
+from strongbox.engine.fact_cache import Question, question
+from strongbox.engine.facts import shell_words
+from strongbox.engine.operations import system
 from strongbox.roles.hardening import plan
 from strongbox.roles.hardening.files import HardenedHost
 from strongbox.roles.hardening.host.heap import Process, heap

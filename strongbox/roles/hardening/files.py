@@ -8,7 +8,7 @@ from collections.abc import Sequence
 from dataclasses import dataclass
 from pathlib import Path
 
-from strongbox.roles.common.plan import ManagedDirectory, ManagedFile
+from strongbox.engine.plan import ManagedDirectory, ManagedFile
 from strongbox.roles.hardening.plan import sysctl
 from strongbox.roles.hardening.settings import HardeningSettings
 from strongbox.system.distros import System

@@ -9,9 +9,9 @@ from pyinfra.api.command import QuoteString, StringCommand
 from pyinfra.api.exceptions import OperationError
 from pyinfra.api.operation import operation
 
-from strongbox.operator_io.errors import OperatorError
-from strongbox.roles.common.facts import shell_words
-from strongbox.roles.common.operations import (
+from strongbox.engine.fact_cache import forget, read, recall
+from strongbox.engine.facts import shell_words
+from strongbox.engine.operations import (
     Commands,
     changing,
     known,
@@ -22,8 +22,8 @@ from strongbox.roles.common.operations import (
     showing_changes,
     system,
 )
-from strongbox.roles.common.plan import Kind
-from strongbox.roles.common.readings import forget, read, recall
+from strongbox.engine.plan import Kind
+from strongbox.operator_io.errors import OperatorError
 from strongbox.roles.hardening import heap, plan
 from strongbox.roles.hardening.facts import (
     CHANGEABLE,

@@ -6,7 +6,7 @@ from typing import ClassVar, Literal
 
 from pydantic import Field
 
-from strongbox.roles.common.settings import WEAKER, Names, RoleSettings
+from strongbox.engine.settings import WEAKER, Names, RoleSettings
 
 
 class HardeningSettings(RoleSettings):

@@ -16,7 +16,7 @@ from cryptography.hazmat.primitives.serialization import Encoding
 from cryptography.x509.oid import NameOID
 from pydantic import AfterValidator, BeforeValidator, Field
 
-from strongbox.roles.common.settings import Settings
+from strongbox.engine.settings import Settings
 
 # OpenSSL's names for the attributes that RFC 2253 lacks. ListedNames.java has the same list.
 ATTRIBUTES = {

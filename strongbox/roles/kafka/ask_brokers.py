@@ -1,6 +1,6 @@
 """Reports the leader and ISR of every partition, or tests whether a broker is in sync.
 
-Runs on hosts, as root: ``python3 -I -c THIS QUESTION [in|out]``, see `roles.common.programs`. It
+Runs on hosts, as root: ``python3 -I -c THIS QUESTION [in|out]``, see `engine.bundler`. It
 takes a few hundredths of a second, where Kafka's own tools start a JVM. QUESTION is JSON, see
 `roles.kafka.commands.question`.
 

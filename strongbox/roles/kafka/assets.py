@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterator
 
 from strongbox.compliance.crypto_assets import Algorithm, Asset, Key
-from strongbox.roles.common.part import Part
+from strongbox.engine.host_role import Part
 from strongbox.roles.kafka.users import MECHANISMS
 
 

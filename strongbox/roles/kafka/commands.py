@@ -6,7 +6,7 @@ import json
 from collections.abc import Sequence
 from pathlib import Path
 
-from strongbox.roles.common import programs
+from strongbox.engine import bundler
 from strongbox.roles.common.java_host import Store
 from strongbox.roles.common.jvm import listens_command
 from strongbox.roles.common.kafka_node import identity
@@ -55,7 +55,7 @@ def users_command(host: BrokerHost, step: str) -> str:
 
     :param step: ``look`` to test them, ``set`` to set them.
     """
-    return programs.command(_USERS, _LOGINS_S, users_question(host), step)
+    return bundler.command(_USERS, _LOGINS_S, users_question(host), step)
 
 
 def ask_command(host: BrokerHost, until: str = "") -> str:
@@ -64,12 +64,12 @@ def ask_command(host: BrokerHost, until: str = "") -> str:
     :param until: ``in`` or ``out``, to test the broker's ISR membership instead of printing; see
         `roles/kafka/ask_brokers.py`.
     """
-    return programs.command(_ASK, _ASK_S, question(host), *([until] if until else []))
+    return bundler.command(_ASK, _ASK_S, question(host), *([until] if until else []))
 
 
 def largest_command(host: BrokerHost) -> str:
     """Return the root shell command that prints the largest topics on the broker's disks."""
-    return programs.command(_LARGEST, _ASK_S, question(host), *host.log_dirs)
+    return bundler.command(_LARGEST, _ASK_S, question(host), *host.log_dirs)
 
 
 def ready_command(host: BrokerHost) -> str:

@@ -9,10 +9,10 @@ from pyinfra import host, logger
 from pyinfra.api.exceptions import OperationError
 
 from strongbox.compat.arguments import formerly
+from strongbox.engine.fact_cache import recall
+from strongbox.engine.operations import in_run, known, once
 from strongbox.operator_io.text import few
 from strongbox.roles.common.lifecycle import OfHost
-from strongbox.roles.common.operations import in_run, known, once
-from strongbox.roles.common.readings import recall
 from strongbox.roles.kafka import plan, trial
 from strongbox.roles.kafka.facts import SeenBroker
 from strongbox.roles.kafka.layout import BrokerHost

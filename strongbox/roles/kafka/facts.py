@@ -13,8 +13,8 @@ from functools import cached_property
 from pyinfra.api.command import StringCommand
 from typing_extensions import override
 
-from strongbox.roles.common.facts import END, Fact
-from strongbox.roles.common.readings import Question, question
+from strongbox.engine.fact_cache import Question, question
+from strongbox.engine.facts import END, Fact
 from strongbox.roles.kafka.commands import ask_command, largest_command
 from strongbox.roles.kafka.host.broker import SeenBroker as SeenBroker
 from strongbox.roles.kafka.host.broker import broker, joined_since, runs_kafka_3

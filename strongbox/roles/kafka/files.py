@@ -6,6 +6,7 @@ from collections.abc import Mapping
 from pathlib import Path
 from typing import Any
 
+from strongbox.engine.plan import ManagedDirectory, ManagedFile
 from strongbox.roles.common.java_host import Rendered, store_type, templates
 from strongbox.roles.common.kafka_node import (
     BROKER_PRINCIPAL,
@@ -15,7 +16,6 @@ from strongbox.roles.common.kafka_node import (
     reference,
     rule,
 )
-from strongbox.roles.common.plan import ManagedDirectory, ManagedFile
 from strongbox.roles.kafka import applications
 from strongbox.roles.kafka.layout import CLI, BrokerHost, directories
 from strongbox.roles.kafka.provider import MECHANISM

@@ -1,7 +1,7 @@
 """Reports the largest topics on a broker's disks, with their retention settings.
 
 Runs on the broker's host, even if Kafka is down there: ``python3 -I -c THIS QUESTION FOLDER…``, see
-`roles.common.programs`. QUESTION is as for `protocol.bootstrap`; any broker can supply the
+`engine.bundler`. QUESTION is as for `protocol.bootstrap`; any broker can supply the
 topics' settings. Prints one line of JSON: a list of name, bytes and settings.
 """
 

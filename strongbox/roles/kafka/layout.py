@@ -7,9 +7,9 @@ from dataclasses import dataclass, field
 
 from cryptography import x509
 
+from strongbox.engine.plan import ManagedDirectory
 from strongbox.roles.common.java_host import Folders, JavaHost, Store
 from strongbox.roles.common.kafka_node import Ensemble, Quorum
-from strongbox.roles.common.plan import ManagedDirectory
 from strongbox.roles.kafka.releases import KAFKA_3, Release
 from strongbox.roles.kafka.settings import KafkaSettings
 from strongbox.roles.kafka.tools import OF_CONTROLLERS, Tool

@@ -14,21 +14,14 @@ from pyinfra.api.exceptions import OperationError
 from pyinfra.api.operation import operation
 
 from strongbox.compat.arguments import formerly
+from strongbox.engine import bundler
+from strongbox.engine.operations import Commands, Unanswered, ask_program, changing, in_run, once
+from strongbox.engine.wait_status import WaitCommand
 from strongbox.operator_io.secret_source import SecretError
 from strongbox.operator_io.text import few
-from strongbox.roles.common import programs
 from strongbox.roles.common.batches import Placement
 from strongbox.roles.common.lifecycle import Batching, Lifecycle
-from strongbox.roles.common.operations import (
-    Commands,
-    Unanswered,
-    ask_program,
-    changing,
-    in_run,
-    once,
-)
 from strongbox.roles.common.service import UPTIME
-from strongbox.roles.common.waiting import WaitCommand
 from strongbox.roles.kafka import placement, plan, users
 from strongbox.roles.kafka.commands import ask_command, question, ready_command, users_command
 from strongbox.roles.kafka.facts import (
@@ -388,7 +381,7 @@ def _overfills(name: str, brokers: Brokers) -> str:
     else empty.
     """
     node = brokers[name]
-    command = programs.command(_REFILL, _REFILL_S, question(node), *node.log_dirs)
+    command = bundler.command(_REFILL, _REFILL_S, question(node), *node.log_dirs)
     try:
         estimate = ask_program(inventory.get_host(name), command)
     except Unanswered:  # no broker is up to replicate from

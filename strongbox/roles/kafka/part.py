@@ -4,9 +4,9 @@ from __future__ import annotations
 
 from collections.abc import Iterable
 
-from strongbox.roles.common.operations import managed_paths, system
-from strongbox.roles.common.part import Part
-from strongbox.roles.common.plan import ManagedFile
+from strongbox.engine.host_role import Part
+from strongbox.engine.operations import managed_paths, system
+from strongbox.engine.plan import ManagedFile
 from strongbox.roles.kafka.files import command
 
 

@@ -10,7 +10,7 @@ from cryptography import x509
 from cryptography.hazmat.primitives.serialization import Encoding
 from pydantic import AfterValidator, AliasChoices, Field, model_validator
 
-from strongbox.roles.common.settings import HOSTNAME, WEAKER, Settings
+from strongbox.engine.settings import HOSTNAME, WEAKER, Settings
 from strongbox.roles.tls import application_proof as proofs
 
 MECHANISM = "OAUTHBEARER"

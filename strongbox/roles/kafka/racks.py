@@ -5,8 +5,8 @@ from __future__ import annotations
 from collections.abc import Iterator, Mapping
 
 from strongbox.compliance.checks import Check, CouldNotLook, Judgement, Observed, RoleClaim, counted
+from strongbox.engine.host_role import Part
 from strongbox.operator_io.text import few
-from strongbox.roles.common.part import Part
 from strongbox.roles.kafka.facts import Told
 from strongbox.roles.kafka.operations import ask
 from strongbox.roles.kafka.placement import sharing_racks

@@ -1,6 +1,6 @@
 """Estimates how much data a stopped broker must replicate, and reports its free disk space.
 
-Runs on that broker's host: ``python3 -I -c THIS QUESTION FOLDER…``, see `roles.common.programs`.
+Runs on that broker's host: ``python3 -I -c THIS QUESTION FOLDER…``, see `engine.bundler`.
 QUESTION is as for `protocol.bootstrap`. Prints one line of JSON: ``free``, the free bytes of all
 its disks, and ``topics``, the bytes per topic of the partitions that it lacks; or ``problem``, if
 no broker answered. Partitions that it still has are not counted: sizes do not show how far they

@@ -1,6 +1,6 @@
 """Finds the SCRAM passwords that differ from the declared ones, and sets them.
 
-Runs on a broker, as root: ``python3 -I -c THIS QUESTION look|set``, see `roles.common.programs`.
+Runs on a broker, as root: ``python3 -I -c THIS QUESTION look|set``, see `engine.bundler`.
 QUESTION is JSON, see `roles.kafka.commands.users_question`. The passwords come on stdin as JSON, by
 user and mechanism.
 

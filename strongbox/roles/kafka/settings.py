@@ -10,13 +10,8 @@ from typing import Annotated, Any, ClassVar, Literal, Self
 
 from pydantic import AfterValidator, AliasChoices, BeforeValidator, Field, model_validator
 
-from strongbox.operator_io.text import few
-from strongbox.roles.common import jvm, kafka_configs
-from strongbox.roles.common.java_host import ServiceSettings
-from strongbox.roles.common.kafka_node import ADMIN_PRINCIPAL, BROKER_PRINCIPAL
-from strongbox.roles.common.key_exchange import KeyExchange
-from strongbox.roles.common.plan import Takeover
-from strongbox.roles.common.settings import (
+from strongbox.engine.plan import Takeover
+from strongbox.engine.settings import (
     HOSTNAME,
     WEAKER,
     Hostname,
@@ -25,6 +20,11 @@ from strongbox.roles.common.settings import (
     disagreements,
     duplicates,
 )
+from strongbox.operator_io.text import few
+from strongbox.roles.common import jvm, kafka_configs
+from strongbox.roles.common.java_host import ServiceSettings
+from strongbox.roles.common.kafka_node import ADMIN_PRINCIPAL, BROKER_PRINCIPAL
+from strongbox.roles.common.key_exchange import KeyExchange
 from strongbox.roles.kafka.applications import Application, Applications
 from strongbox.roles.kafka.joined import Joined
 from strongbox.roles.kafka.provider import Domains, Provider

@@ -8,9 +8,9 @@ import re
 from pyinfra.api.command import QuoteString, StringCommand
 from typing_extensions import override
 
-from strongbox.roles.common.facts import END, Fact
+from strongbox.engine.fact_cache import Question
+from strongbox.engine.facts import END, Fact
 from strongbox.roles.common.kafka_node import PROVIDER
-from strongbox.roles.common.readings import Question
 from strongbox.roles.kafka.files import properties
 from strongbox.roles.kafka.layout import USER, BrokerHost
 

@@ -7,9 +7,9 @@ from typing import Annotated
 
 from pydantic import BeforeValidator, Field, model_validator
 
+from strongbox.engine.settings import Settings, client_name
 from strongbox.operator_io import secret_source
 from strongbox.operator_io.secret_source import Secret, SecretError, command_words
-from strongbox.roles.common.settings import Settings, client_name
 
 # With two mechanisms, a password can be rotated while the old one still works.
 MECHANISMS = {"sha512": "SCRAM-SHA-512", "sha256": "SCRAM-SHA-256"}

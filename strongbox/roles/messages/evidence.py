@@ -10,9 +10,9 @@ from collections.abc import Iterable, Sequence
 from datetime import UTC, datetime
 
 from strongbox.compliance.checks import Judgement, Observed, counted
+from strongbox.engine.fact_cache import Question, recall
+from strongbox.engine.operations import known
 from strongbox.operator_io.text import few
-from strongbox.roles.common.operations import known
-from strongbox.roles.common.readings import Question, recall
 from strongbox.roles.messages.facts import NULL, NewestMessages
 from strongbox.roles.messages.settings import MessagesSettings
 

@@ -7,7 +7,7 @@ import base64
 from pyinfra.api.command import StringCommand
 from typing_extensions import override
 
-from strongbox.roles.common.facts import END, Fact, shell_words
+from strongbox.engine.facts import END, Fact, shell_words
 
 NULL = "strongbox-null"
 # Kafka's tools unpack libraries, so they get a tmpfs: verification must not change a host. Reading

@@ -7,7 +7,7 @@ from dataclasses import replace
 
 from strongbox.compliance.checks import Check, Judgement, RoleClaim, switched_off
 from strongbox.compliance.crypto_assets import Asset, KeyKind
-from strongbox.roles.common.part import Part
+from strongbox.engine.host_role import Part
 from strongbox.roles.messages.assets import message_keys, writer_keys
 from strongbox.roles.messages.evidence import evaluate, sample
 from strongbox.roles.tls import identities

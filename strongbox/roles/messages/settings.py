@@ -14,7 +14,7 @@ from urllib.parse import urlsplit
 
 from pydantic import AfterValidator, Field, model_validator
 
-from strongbox.roles.common.settings import RemotePath, RoleSettings, Settings
+from strongbox.engine.settings import RemotePath, RoleSettings, Settings
 from strongbox.roles.custody.age import Recipients
 from strongbox.roles.custody.aws_kms import ARN
 

@@ -4,7 +4,7 @@ disabled.
 
 from __future__ import annotations
 
-from strongbox.roles.common.operations import installed_archive, managed_paths
+from strongbox.engine.operations import installed_archive, managed_paths
 from strongbox.roles.common.service import reload_command
 from strongbox.roles.metrics.files import UNIT, MetricsHost, folders, wanted
 from strongbox.roles.metrics.operations import (

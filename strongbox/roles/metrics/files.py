@@ -8,8 +8,8 @@ from collections.abc import Sequence
 from dataclasses import dataclass
 from pathlib import Path
 
+from strongbox.engine.plan import ManagedDirectory, ManagedFile
 from strongbox.roles.common.java_host import templates
-from strongbox.roles.common.plan import ManagedDirectory, ManagedFile
 from strongbox.roles.metrics.settings import MetricsSettings
 from strongbox.system.archive import Archive, resolve
 from strongbox.system.distros import Need

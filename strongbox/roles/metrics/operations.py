@@ -8,8 +8,9 @@ from pyinfra import host
 from pyinfra.api.command import StringCommand
 from pyinfra.api.operation import operation
 
-from strongbox.roles.common import readings
-from strongbox.roles.common.operations import (
+from strongbox.engine import fact_cache
+from strongbox.engine.fact_cache import Question, recall
+from strongbox.engine.operations import (
     Commands,
     base_question,
     changing,
@@ -19,8 +20,7 @@ from strongbox.roles.common.operations import (
     refuse,
     settled,
 )
-from strongbox.roles.common.plan import Kind
-from strongbox.roles.common.readings import Question, recall
+from strongbox.engine.plan import Kind
 from strongbox.roles.common.service import BESIDE_S, start_commands
 from strongbox.roles.metrics.files import PACKAGES, PATHS, PLAINTEXT_UNIT, UNIT, MetricsHost
 from strongbox.roles.metrics.host.exporter import Exporter, exporter
@@ -74,7 +74,7 @@ def _is_right(seen: Exporter) -> bool:
 def question(node: MetricsHost) -> Question[Exporter]:
     """Return the probe of whether node_exporter runs as declared and whether its port is free."""
     file, not_installed = f"/etc/systemd/system/{UNIT}.service", Exporter(False, False, taken=False)
-    return readings.question(exporter, UNIT, file, node.port, blank=not_installed)
+    return fact_cache.question(exporter, UNIT, file, node.port, blank=not_installed)
 
 
 @operation()

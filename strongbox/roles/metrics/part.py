@@ -9,11 +9,11 @@ from typing import Any
 from pyinfra import logger
 
 from strongbox.compliance.checks import Check, CouldNotLook, RoleClaim
-from strongbox.roles.common.listener import Listener
-from strongbox.roles.common.operations import base_question, once, refuse_unknown_packages
-from strongbox.roles.common.part import Part
-from strongbox.roles.common.plan import ManagedDirectory, ManagedFile
-from strongbox.roles.common.readings import Question
+from strongbox.engine.fact_cache import Question
+from strongbox.engine.host_role import Part
+from strongbox.engine.listener import Listener
+from strongbox.engine.operations import base_question, once, refuse_unknown_packages
+from strongbox.engine.plan import ManagedDirectory, ManagedFile
 from strongbox.roles.metrics import deploy, files
 from strongbox.roles.metrics.files import MetricsHost
 from strongbox.roles.metrics.operations import question, refuse_taken_port

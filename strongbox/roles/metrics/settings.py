@@ -6,7 +6,7 @@ from typing import Annotated, ClassVar
 
 from pydantic import AfterValidator, Field
 
-from strongbox.roles.common.settings import Port, RoleSettings
+from strongbox.engine.settings import Port, RoleSettings
 from strongbox.system.archive import check_digest, check_source
 
 

@@ -7,7 +7,7 @@ import json
 from pyinfra.api.command import StringCommand
 from typing_extensions import override
 
-from strongbox.roles.common.facts import END, Fact
+from strongbox.engine.facts import END, Fact
 from strongbox.roles.migration.plan import Known
 
 

@@ -11,10 +11,10 @@ from pyinfra.api.command import StringCommand
 from pyinfra.api.exceptions import OperationError
 from pyinfra.api.operation import operation
 
+from strongbox.engine.operations import Commands, changing, known, refuse
+from strongbox.engine.wait_status import waiting_for
 from strongbox.roles.common.kafka_node import Ensemble
 from strongbox.roles.common.lifecycle import complete
-from strongbox.roles.common.operations import Commands, changing, known, refuse
-from strongbox.roles.common.waiting import waiting_for
 from strongbox.roles.migration.facts import EnsembleState
 from strongbox.roles.migration.plan import Known, Standing, unproven
 

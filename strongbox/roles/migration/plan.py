@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Collection, Mapping, Sequence
 from dataclasses import dataclass
 
-from strongbox.roles.common import plan
+from strongbox.engine import plan
 
 
 class Phase(plan.Phase):

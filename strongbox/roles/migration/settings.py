@@ -6,7 +6,7 @@ from typing import ClassVar
 
 from pydantic import AliasChoices, Field
 
-from strongbox.roles.common.settings import RoleSettings
+from strongbox.engine.settings import RoleSettings
 
 
 class MigrateSettings(RoleSettings):

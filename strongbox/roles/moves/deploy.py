@@ -6,7 +6,7 @@ from collections.abc import Mapping
 
 from pyinfra import host
 
-from strongbox.roles.common.operations import barrier, in_run, refuse
+from strongbox.engine.operations import barrier, in_run, refuse
 from strongbox.roles.moves.operations import cancelled, forgotten, moved, reached, relay, stopped
 from strongbox.roles.moves.outlook import Wanted
 

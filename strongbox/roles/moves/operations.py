@@ -14,9 +14,8 @@ from pyinfra.api.command import FunctionCommand, StringCommand
 from pyinfra.api.exceptions import OperationError
 from pyinfra.api.operation import operation
 
-from strongbox.protocol.kafka_api import FrameError
-from strongbox.roles.common import programs
-from strongbox.roles.common.operations import (
+from strongbox.engine import bundler
+from strongbox.engine.operations import (
     Commands,
     Unanswered,
     changing,
@@ -24,18 +23,19 @@ from strongbox.roles.common.operations import (
     run_hidden,
     showing_changes,
 )
+from strongbox.protocol.kafka_api import FrameError
 from strongbox.roles.moves import brokers, outlook, work
 from strongbox.roles.moves.brokers import Relay
 from strongbox.roles.moves.outlook import Wanted
 from strongbox.roles.moves.reach import reach
 
-_RELAY = Path(programs.__file__).with_name("relay.py")
+_RELAY = Path(bundler.__file__).with_name("relay.py")
 _LIMIT_S = 300
 
 
 def relay(name: str, question: str) -> Relay:
     """Return a relay that sends Kafka requests through the named host."""
-    command = programs.command(_RELAY, _LIMIT_S, question)
+    command = bundler.command(_RELAY, _LIMIT_S, question)
 
     def run(frames: str) -> str:
         try:

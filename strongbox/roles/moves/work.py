@@ -9,6 +9,7 @@ from typing import TypeVar
 
 import gevent
 
+from strongbox.engine.wait_status import waiting_for
 from strongbox.operator_io.text import few
 from strongbox.protocol.kafka_api import (
     Ask,
@@ -18,7 +19,6 @@ from strongbox.protocol.kafka_api import (
     folders,
     metadata,
 )
-from strongbox.roles.common.waiting import waiting_for
 from strongbox.roles.moves import brokers
 from strongbox.roles.moves.brokers import LeftOver, Relay, look, under_way
 from strongbox.roles.moves.outlook import (

@@ -6,8 +6,8 @@ import datetime
 from collections.abc import Callable, Sequence
 
 from strongbox.compliance.checks import CouldNotLook
-from strongbox.roles.common.operations import known, system
-from strongbox.roles.common.readings import Question, recall
+from strongbox.engine.fact_cache import Question, recall
+from strongbox.engine.operations import known, system
 from strongbox.roles.patches import plan
 from strongbox.roles.patches.facts import Updates, UpdatesState
 

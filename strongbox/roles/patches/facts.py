@@ -10,8 +10,8 @@ from pathlib import Path
 from pyinfra.api.command import StringCommand
 from typing_extensions import override
 
-from strongbox.roles.common import programs
-from strongbox.roles.common.facts import END, Fact
+from strongbox.engine import bundler
+from strongbox.engine.facts import END, Fact
 
 _PROGRAM = Path(__file__).parent / "host/updates.py"
 _LIMIT_S = 1800
@@ -53,7 +53,7 @@ class UpdatesState(Fact[Updates]):
     @override
     def command(self, java: str, unit: str, manager: str) -> StringCommand:
         argv = (unit, manager, java) if manager else (unit,)
-        return StringCommand(f"{programs.command(_PROGRAM, _LIMIT_S, *argv)} && echo {END}")
+        return StringCommand(f"{bundler.command(_PROGRAM, _LIMIT_S, *argv)} && echo {END}")
 
     def read(self, lines: list[str]) -> Updates:
         return Updates(**json.loads(lines[0]))

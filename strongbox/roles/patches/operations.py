@@ -15,9 +15,9 @@ from pyinfra.api.command import FunctionCommand, StringCommand
 from pyinfra.api.exceptions import PyinfraError
 from pyinfra.api.operation import operation
 
-from strongbox.operator_io.text import few
-from strongbox.roles.common import session
-from strongbox.roles.common.operations import (
+from strongbox.engine import session
+from strongbox.engine.fact_cache import Question, ask
+from strongbox.engine.operations import (
     Commands,
     Unanswered,
     changing,
@@ -27,7 +27,7 @@ from strongbox.roles.common.operations import (
     showing_changes,
     system,
 )
-from strongbox.roles.common.readings import Question, ask
+from strongbox.operator_io.text import few
 from strongbox.roles.common.rounds import Rounds
 from strongbox.roles.patches.facts import Updates, UpdatesState
 

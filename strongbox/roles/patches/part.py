@@ -6,7 +6,7 @@ from collections.abc import Iterator
 from functools import partial
 
 from strongbox.compliance.checks import Check, RoleClaim, switched_off
-from strongbox.roles.common.part import Part
+from strongbox.engine.host_role import Part
 from strongbox.roles.patches.evidence import Missing
 
 UPDATES = Check(

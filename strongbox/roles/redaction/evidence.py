@@ -5,8 +5,8 @@ from __future__ import annotations
 import datetime
 
 from strongbox.compliance.checks import Observed
-from strongbox.roles.common.operations import known
-from strongbox.roles.common.readings import question, recall
+from strongbox.engine.fact_cache import question, recall
+from strongbox.engine.operations import known
 from strongbox.roles.redaction.host.logs import Log, logs
 from strongbox.roles.redaction.settings import RedactionSettings
 

@@ -8,8 +8,8 @@ from pyinfra import host
 from pyinfra.api.command import StringCommand
 from pyinfra.api.operation import operation
 
-from strongbox.roles.common.operations import Commands, changing, observed
-from strongbox.roles.common.plan import Kind
+from strongbox.engine.operations import Commands, changing, observed
+from strongbox.engine.plan import Kind
 from strongbox.roles.redaction.files import Redactor
 
 

@@ -6,7 +6,7 @@ from typing import Annotated, ClassVar
 
 from pydantic import Field
 
-from strongbox.roles.common.settings import RoleSettings
+from strongbox.engine.settings import RoleSettings
 
 
 class RedactionSettings(RoleSettings):

@@ -13,7 +13,7 @@ from cryptography.x509.oid import SignatureAlgorithmOID
 
 from strongbox.compliance.checks import CouldNotLook
 from strongbox.compliance.crypto_assets import Algorithm, Asset, Certificate, KeyKind
-from strongbox.roles.common.part import Part
+from strongbox.engine.host_role import Part
 from strongbox.roles.tls import authority, findings, identities
 from strongbox.roles.tls.authority import Authorities, Authority, Stage
 from strongbox.roles.tls.certificates import HostCertificates

@@ -13,8 +13,8 @@ from typing import ClassVar
 
 from cryptography import x509
 
+from strongbox.engine.bundler import program
 from strongbox.operator_io.secret_source import Secret
-from strongbox.roles.common.programs import program
 from strongbox.roles.tls import stores
 from strongbox.roles.tls.application_proof import Proof, lacks_subject
 from strongbox.roles.tls.token_claims import PROOF_NOTE, SCOPE_NOTE, SUBJECT_CLAIM

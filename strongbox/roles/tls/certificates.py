@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Mapping
 from dataclasses import dataclass
 
-from strongbox.roles.common.listener import Listener
+from strongbox.engine.listener import Listener
 from strongbox.roles.tls import stores
 from strongbox.roles.tls.leaf import LeafSpec
 from strongbox.roles.tls.settings import TlsSettings

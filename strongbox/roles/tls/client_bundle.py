@@ -19,12 +19,12 @@ from typing import ClassVar
 
 from cryptography import x509
 
+from strongbox.engine.bundler import program
+from strongbox.engine.settings import client_name
 from strongbox.operator_io import atomic_write
 from strongbox.operator_io.errors import OperatorError
 from strongbox.operator_io.secret_source import Secret
 from strongbox.operator_io.text import decode
-from strongbox.roles.common.programs import program
-from strongbox.roles.common.settings import client_name
 from strongbox.roles.tls import authority, identities, manifest, stores
 from strongbox.roles.tls import leaf as leaves
 from strongbox.roles.tls.authority import Authorities, Authority, Keyring

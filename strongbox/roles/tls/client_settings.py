@@ -1,6 +1,6 @@
 """Parses Kafka client properties files exactly as Java and librdkafka clients do. Pure.
 
-Runs on applications' machines too, see `roles.common.programs`: Python's standard library only.
+Runs on applications' machines too, see `engine.bundler`: Python's standard library only.
 """
 
 from __future__ import annotations

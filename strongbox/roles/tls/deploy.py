@@ -8,9 +8,9 @@ from pyinfra import logger
 from pyinfra.api.operation import operation
 
 from strongbox.compat.arguments import formerly
+from strongbox.engine.operations import Commands
+from strongbox.engine.session import options
 from strongbox.operator_io.errors import OperatorError
-from strongbox.roles.common.operations import Commands
-from strongbox.roles.common.session import options
 from strongbox.roles.tls import anchors, authority
 from strongbox.roles.tls.authority import Authorities
 from strongbox.roles.tls.certificates import HostCertificates

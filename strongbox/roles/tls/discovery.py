@@ -1,6 +1,6 @@
 """Finds an identity provider's endpoints for user logins, and what to send to them.
 
-Runs on applications' machines too, see `roles.common.programs`: Python's standard library only.
+Runs on applications' machines too, see `engine.bundler`: Python's standard library only.
 """
 
 from __future__ import annotations

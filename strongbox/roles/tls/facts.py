@@ -21,11 +21,11 @@ from pyinfra.api.command import QuoteString, StringCommand
 from typing_extensions import override
 
 from strongbox.compat.arguments import formerly
-from strongbox.roles.common.facts import END, Fact, marked, shell_words
-from strongbox.roles.common.listener import Listener
-from strongbox.roles.common.operations import known
-from strongbox.roles.common.plan import PathState
-from strongbox.roles.common.readings import Question, question, read
+from strongbox.engine.fact_cache import Question, question, read
+from strongbox.engine.facts import END, Fact, marked, shell_words
+from strongbox.engine.listener import Listener
+from strongbox.engine.operations import known
+from strongbox.engine.plan import PathState
 from strongbox.roles.tls import stores as files
 from strongbox.roles.tls.certificates import HostCertificates
 from strongbox.roles.tls.external import Chain

@@ -21,10 +21,10 @@ from pathlib import Path
 from cryptography import x509
 from cryptography.x509.oid import NameOID
 
+from strongbox.engine.settings import CLIENT_NAME
 from strongbox.operator_io import atomic_write
 from strongbox.operator_io.errors import OperatorError
 from strongbox.operator_io.text import decode
-from strongbox.roles.common.settings import CLIENT_NAME
 from strongbox.roles.tls import stores
 from strongbox.roles.tls.leaf import AuthorityName
 from strongbox.roles.tls.stores import StoreError

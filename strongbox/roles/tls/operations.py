@@ -9,9 +9,9 @@ from pyinfra import host, logger, state
 from pyinfra.api.command import FunctionCommand, QuoteString, StringCommand
 from pyinfra.api.operation import operation
 
-from strongbox.operator_io.errors import OperatorError
-from strongbox.roles.common.facts import shell_words
-from strongbox.roles.common.operations import (
+from strongbox.engine.fact_cache import forget
+from strongbox.engine.facts import shell_words
+from strongbox.engine.operations import (
     Commands,
     attributes_command,
     changing,
@@ -22,8 +22,8 @@ from strongbox.roles.common.operations import (
     stop_run,
     write_command,
 )
-from strongbox.roles.common.plan import Kind, ManagedFile
-from strongbox.roles.common.readings import forget
+from strongbox.engine.plan import Kind, ManagedFile
+from strongbox.operator_io.errors import OperatorError
 from strongbox.roles.tls import anchors, authority, external, stores
 from strongbox.roles.tls.authority import Authorities, AuthorityError, Keyring
 from strongbox.roles.tls.certificates import HostCertificates

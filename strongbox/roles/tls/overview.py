@@ -9,7 +9,7 @@ from enum import StrEnum
 
 from cryptography import x509
 
-from strongbox.roles.common.listener import Listener
+from strongbox.engine.listener import Listener
 from strongbox.roles.tls.authority import Authorities, Stage
 from strongbox.roles.tls.facts import Served, differences
 from strongbox.roles.tls.findings import StoreObservation, renewed_from, signed_by

@@ -8,12 +8,12 @@ from collections.abc import Iterable
 from typing import Any
 
 from strongbox.compliance.checks import Check, Judgement, Observed, RoleClaim, counted
+from strongbox.engine.fact_cache import Question, recall
+from strongbox.engine.host_role import Part
+from strongbox.engine.operations import known, once
+from strongbox.engine.plan import Kind
+from strongbox.engine.session import options
 from strongbox.operator_io.errors import OperatorError
-from strongbox.roles.common.operations import known, once
-from strongbox.roles.common.part import Part
-from strongbox.roles.common.plan import Kind
-from strongbox.roles.common.readings import Question, recall
-from strongbox.roles.common.session import options
 from strongbox.roles.tls import anchors, authority
 from strongbox.roles.tls.certificates import HostCertificates
 from strongbox.roles.tls.facts import CLOCK, stores_question

@@ -11,9 +11,9 @@ from cryptography import x509
 from pyinfra import logger
 
 from strongbox.compat.arguments import formerly
+from strongbox.engine.fact_cache import recall
+from strongbox.engine.operations import known, once
 from strongbox.operator_io.errors import OperatorError
-from strongbox.roles.common.operations import known, once
-from strongbox.roles.common.readings import recall
 from strongbox.roles.tls import authority, external, identities
 from strongbox.roles.tls.authority import Authorities
 from strongbox.roles.tls.certificates import HostCertificates, Store

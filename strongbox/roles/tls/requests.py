@@ -12,7 +12,7 @@ from pyinfra import host, state
 from pyinfra.api.command import FileUploadCommand, FunctionCommand, QuoteString, StringCommand
 from pyinfra.api.operation import operation
 
-from strongbox.roles.common.operations import Commands, known, once, refuse, stop_run
+from strongbox.engine.operations import Commands, known, once, refuse, stop_run
 from strongbox.roles.tls import external, signer, stores
 from strongbox.roles.tls.certificates import HostCertificates
 from strongbox.roles.tls.external import External

@@ -9,8 +9,8 @@ from typing import Annotated, ClassVar, Literal, Self
 
 from pydantic import AfterValidator, AliasChoices, BeforeValidator, Field, model_validator
 
+from strongbox.engine.settings import Hostname, RoleSettings, Settings, disagreements
 from strongbox.operator_io.secret_source import Source, command_words
-from strongbox.roles.common.settings import Hostname, RoleSettings, Settings, disagreements
 from strongbox.roles.custody.vault.settings import ADDRESS
 from strongbox.roles.tls.key_services.settings import KeyServiceSettings, refuse_shared_logins
 from strongbox.roles.tls.keys import KeyType

@@ -12,9 +12,9 @@ from pathlib import PurePosixPath
 from pyinfra import host, inventory, logger, state
 from pyinfra.api.operation import operation
 
+from strongbox.engine.operations import Commands, changing, in_run, once, write_command
+from strongbox.engine.plan import ManagedFile
 from strongbox.operator_io.errors import OperatorError
-from strongbox.roles.common.operations import Commands, changing, in_run, once, write_command
-from strongbox.roles.common.plan import ManagedFile
 from strongbox.roles.tls import authority, manifest, passphrase
 from strongbox.roles.tls.certificates import HostCertificates
 from strongbox.roles.tls.host.stores import CA_SIGNED

@@ -1,6 +1,6 @@
 """Checks a token's claims as Kafka's clients and the brokers do, to explain a refusal.
 
-Runs on applications' machines too, see `roles.common.programs`: Python's standard library only.
+Runs on applications' machines too, see `engine.bundler`: Python's standard library only.
 """
 
 from __future__ import annotations

@@ -1,7 +1,7 @@
 """An OAuth client: fetches tokens from an OIDC provider, decodes them and presents them to a
 broker.
 
-Runs on applications' machines too, see `roles.common.programs`: Python's standard library only.
+Runs on applications' machines too, see `engine.bundler`: Python's standard library only.
 """
 
 from __future__ import annotations

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Mapping
 
-from strongbox.roles.common.operations import managed_paths
+from strongbox.engine.operations import managed_paths
 from strongbox.roles.volumes import files
 from strongbox.roles.volumes.files import VolumesHost
 from strongbox.roles.volumes.operations import mounted_volumes, refuse_while_locked

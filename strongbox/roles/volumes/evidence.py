@@ -3,9 +3,9 @@
 from __future__ import annotations
 
 from strongbox.compliance.checks import Judgement, Observed
-from strongbox.roles.common.host.system import lines
-from strongbox.roles.common.operations import known
-from strongbox.roles.common.readings import question, recall
+from strongbox.engine.fact_cache import question, recall
+from strongbox.engine.host.commands import lines
+from strongbox.engine.operations import known
 from strongbox.roles.volumes.files import VolumeKeys, VolumesHost
 from strongbox.roles.volumes.host.look import VERIFIED
 from strongbox.roles.volumes.keys.life import ERRORS, keys_seen

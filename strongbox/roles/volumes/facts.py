@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from strongbox.roles.common.readings import Question, question
+from strongbox.engine.fact_cache import Question, question
 from strongbox.roles.volumes.files import VolumesHost
 from strongbox.roles.volumes.host.disk import Looked
 from strongbox.roles.volumes.host.look import volumes

@@ -8,7 +8,7 @@ from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass, field
 
 from strongbox.compliance.cryptoperiods import Cryptoperiods
-from strongbox.roles.common.plan import ManagedDirectory, ManagedFile
+from strongbox.engine.plan import ManagedDirectory, ManagedFile
 from strongbox.roles.custody.protocol import Custody, KeyContext
 from strongbox.roles.custody.records import Records
 from strongbox.roles.volumes import plan, scripts

@@ -12,8 +12,8 @@ from pyinfra.api.exceptions import OperationError
 from pyinfra.api.operation import operation
 
 from strongbox.compat.arguments import formerly
-from strongbox.operator_io.errors import OperatorError
-from strongbox.roles.common.operations import (
+from strongbox.engine.fact_cache import Question, forget, read, recall
+from strongbox.engine.operations import (
     Commands,
     known,
     once,
@@ -22,7 +22,7 @@ from strongbox.roles.common.operations import (
     show_diff,
     showing_changes,
 )
-from strongbox.roles.common.readings import Question, forget, read, recall
+from strongbox.operator_io.errors import OperatorError
 from strongbox.roles.custody.protocol import CustodyError
 from strongbox.roles.volumes import files, plan
 from strongbox.roles.volumes.facts import volumes_question

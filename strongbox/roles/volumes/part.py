@@ -11,9 +11,9 @@ from typing import Any
 
 from strongbox.compliance.checks import Check, CouldNotLook, RoleClaim, switched_off
 from strongbox.compliance.crypto_assets import Asset, KeyKind, all_of
-from strongbox.roles.common.part import Part
-from strongbox.roles.common.plan import ManagedDirectory, ManagedFile
-from strongbox.roles.common.readings import Question
+from strongbox.engine.fact_cache import Question
+from strongbox.engine.host_role import Part
+from strongbox.engine.plan import ManagedDirectory, ManagedFile
 from strongbox.roles.custody.assets import wrapping_keys
 from strongbox.roles.custody.aws_kms import ARN
 from strongbox.roles.custody.service_keys import Use, shared_kms_key

@@ -8,8 +8,8 @@ from typing import Annotated, ClassVar, Literal
 
 from pydantic import AfterValidator, BeforeValidator, Field, model_validator
 
-from strongbox.roles.common.aliases import RenamedValue
-from strongbox.roles.common.settings import (
+from strongbox.engine.setting_aliases import RenamedValue
+from strongbox.engine.settings import (
     HOSTNAME,
     WEAKER,
     Names,

@@ -6,9 +6,9 @@ from collections.abc import Callable, Mapping
 
 from pyinfra.api.exceptions import OperationError
 
+from strongbox.engine.operations import in_run, once
+from strongbox.engine.plan import Refusal
 from strongbox.roles.common.lifecycle import Differs, OfHost, patiently
-from strongbox.roles.common.operations import in_run, once
-from strongbox.roles.common.plan import Refusal
 from strongbox.roles.zookeeper import members, plan
 from strongbox.roles.zookeeper.facts import SeenMember
 from strongbox.roles.zookeeper.operations import (

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from strongbox.roles.common.readings import Question, question
+from strongbox.engine.fact_cache import Question, question
 from strongbox.roles.zookeeper.files import ZookeeperHost
 from strongbox.roles.zookeeper.host.member import Peer as Peer
 from strongbox.roles.zookeeper.host.member import SeenMember as SeenMember

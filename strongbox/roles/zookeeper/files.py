@@ -9,6 +9,7 @@ from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
 from pathlib import Path
 
+from strongbox.engine.plan import ManagedDirectory, ManagedFile
 from strongbox.roles.common.java_host import (
     Folders,
     JavaHost,
@@ -18,7 +19,6 @@ from strongbox.roles.common.java_host import (
     templates,
 )
 from strongbox.roles.common.jvm import listens_command
-from strongbox.roles.common.plan import ManagedDirectory, ManagedFile
 from strongbox.roles.zookeeper.settings import ZookeeperSettings
 
 USER = "zookeeper"

@@ -10,7 +10,7 @@ from collections.abc import Mapping, Set
 from dataclasses import dataclass
 from enum import Enum
 
-from strongbox.roles.common.plan import Refusal, Start, majority
+from strongbox.engine.plan import Refusal, Start, majority
 
 
 class Role(Enum):

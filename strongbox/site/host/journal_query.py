@@ -1,6 +1,6 @@
 """Fails if journalctl rejects the query from which the host's audit log is written.
 
-Runs on hosts, as root: ``python3 -I -c THIS UNIT``, see `roles.common.programs`.
+Runs on hosts, as root: ``python3 -I -c THIS UNIT``, see `engine.bundler`.
 """
 
 from __future__ import annotations

@@ -11,9 +11,9 @@ import re
 from dataclasses import dataclass, field
 from pathlib import Path
 
-from strongbox.roles.common.host.paths import digest
+from strongbox.engine.host.paths import digest
+from strongbox.engine.host.text_files import properties
 from strongbox.roles.common.host.service import started_with, unit_state
-from strongbox.roles.common.host.texts import properties
 
 # What a unit hashes when it starts: see `roles.common.java_host.Rendered.service`.
 _HASHED = re.compile(r"echo (unit [0-9a-f]{64}); sha256sum ([^;]+);")

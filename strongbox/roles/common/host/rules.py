@@ -13,7 +13,7 @@ from collections.abc import Iterator
 from dataclasses import dataclass
 from pathlib import Path
 
-from strongbox.roles.common.host.system import lines, listens
+from strongbox.engine.host.commands import lines, listens
 
 _FIREWALL = "firewall-cmd"
 _FIREWALLD = (Path("/etc/firewalld"), Path("/usr/lib/firewalld"))

@@ -13,8 +13,8 @@ from pathlib import Path
 from time import localtime, mktime, strptime
 from typing import Any
 
-from strongbox.roles.common.host.paths import digest, regular
-from strongbox.roles.common.host.system import printed
+from strongbox.engine.host.commands import printed
+from strongbox.engine.host.paths import digest, regular
 
 STORES = "stores"
 """What a unit calls the digest over the key and trust stores that its process uses."""

@@ -1,6 +1,6 @@
 """Self-tests the features of a host that a run will rely on, reports every failure, and cleans up.
 
-Runs on hosts, as root: ``python3 -I -c THIS``, see `roles.common.programs`. The fields of each
+Runs on hosts, as root: ``python3 -I -c THIS``, see `engine.bundler`. The fields of each
 `Trial` come on stdin, in JSON.
 """
 

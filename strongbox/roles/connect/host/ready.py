@@ -1,7 +1,7 @@
 """Exits with status 0 if a Connect worker is healthy.
 
 Runs on hosts: ``python3 -I -c THIS HOST:PORT KEYSTORE TRUSTSTORE PASSWORD``, see
-`roles.common.programs`.
+`engine.bundler`.
 """
 
 from __future__ import annotations

@@ -1,7 +1,7 @@
 """Compares a Connect cluster's connectors with the declaration, and applies the differences.
 
 Runs on a worker, as root: ``python3 -I -c THIS QUESTION look|verify|compare|change HOLDER``, see
-`roles.common.programs`. The desired state comes on stdin.
+`engine.bundler`. The desired state comes on stdin.
 
 ``look`` prints the connectors' status, and ``verify`` their drift and plaintext secrets.
 ``compare`` prints the pending changes and has each plugin validate its configuration, which Connect

@@ -2,7 +2,7 @@
 `roles.connectors.host.change`.
 
 Runs on each worker, as root: ``python3 -I -c THIS look|held|write|old|clean FOLDER GROUP``, see
-`roles.common.programs`. Secrets come on stdin, as ``{CONNECTOR: {FILE: TEXT}}``; bytes that are not
+`engine.bundler`. Secrets come on stdin, as ``{CONNECTOR: {FILE: TEXT}}``; bytes that are not
 UTF-8 are lone surrogates in TEXT.
 
 They are stored in ``FOLDER/CONNECTOR/NUMBER/FILE`` and never modified. Changed secrets get a new

@@ -1,6 +1,6 @@
 """Unpacks a Connect plugin's jar, zip or tar file: ``python3 -I -c THIS ARCHIVE FOLDER [jar]``.
 
-See `roles.common.programs`. The operator's machine calls `layout` too, to refuse an archive before
+See `engine.bundler`. The operator's machine calls `layout` too, to refuse an archive before
 any host is changed.
 """
 

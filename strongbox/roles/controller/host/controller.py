@@ -7,10 +7,10 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import Any
 
+from strongbox.engine.host.commands import lines, within
 from strongbox.protocol.kafka_api import SeenQuorum
 from strongbox.roles.common.ask_quorum import look
 from strongbox.roles.common.host.service import Service, service
-from strongbox.roles.common.host.system import lines, within
 
 _LOOKS_S = 120
 _NOTHING: dict[str, Any] = {"answers": False, "quorum": None}

@@ -1,6 +1,6 @@
 """Scans other hosts' ports for their certificates and for connections that they must reject.
 
-Runs on hosts, as root: ``python3 -I -c THIS``, see `roles.common.programs`. Reads JSON from
+Runs on hosts, as root: ``python3 -I -c THIS``, see `engine.bundler`. Reads JSON from
 standard input, see `roles.evidence.facts.ports`, and prints one line of JSON. Every attempt sends
 data at once and ends within seconds, so that no port is kept busy. Rejected attempts appear in the
 scanned service's log.

@@ -1,6 +1,6 @@
 """Collects a host's state for a verification. Changes nothing and prints no secret.
 
-Runs on hosts, as root: ``python3 -I -c THIS``, see `roles.common.programs`. Reads JSON from
+Runs on hosts, as root: ``python3 -I -c THIS``, see `engine.bundler`. Reads JSON from
 standard input, see `roles.evidence.facts.question`, and prints one line of JSON. A value that
 cannot be read is replaced by an ``error``, so that the caller can distinguish absent from unknown.
 """
@@ -22,6 +22,7 @@ from functools import partial
 from pathlib import Path
 from typing import Any
 
+from strongbox.engine.host.paths import has_acl, named, path_state, regular
 from strongbox.protocol.connection import context, conversation
 from strongbox.protocol.zookeeper_api import (
     END_OF_SESSION,
@@ -31,7 +32,6 @@ from strongbox.protocol.zookeeper_api import (
     node_acl,
     node_children,
 )
-from strongbox.roles.common.host.paths import has_acl, named, path_state, regular
 from strongbox.roles.common.host.service import (
     RENEWED,
     said_by,

@@ -1,6 +1,6 @@
 """Lists the TLS versions, cipher suites and key exchange groups that ports accept, as JSON.
 
-Runs on hosts: ``python3 -I -c THIS``, see `roles.common.programs`. Standard input has ``ports``,
+Runs on hosts: ``python3 -I -c THIS``, see `engine.bundler`. Standard input has ``ports``,
 with targets as for `ask.py`. Each ClientHello offers only the options that the server has not
 chosen yet, until the server rejects one. No handshake is completed, so neither a certificate nor a
 recent OpenSSL is needed.

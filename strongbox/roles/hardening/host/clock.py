@@ -7,7 +7,7 @@ import time
 from dataclasses import dataclass
 from pathlib import Path
 
-from strongbox.roles.common.host.system import printed
+from strongbox.engine.host.commands import printed
 
 _SYNCHRONIZED = "/run/systemd/timesync/synchronized"
 _LATE_S = 2 * 2048  # systemd-timesyncd polls at least every 2048 seconds

@@ -8,7 +8,7 @@ import subprocess
 from dataclasses import dataclass
 from pathlib import Path
 
-from strongbox.roles.common.host.system import lines, printed
+from strongbox.engine.host.commands import lines, printed
 
 
 @dataclass(frozen=True)

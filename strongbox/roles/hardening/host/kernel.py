@@ -7,7 +7,7 @@ from collections.abc import Mapping
 from dataclasses import dataclass
 from pathlib import Path
 
-from strongbox.roles.common.host.system import lines, printed
+from strongbox.engine.host.commands import lines, printed
 
 _SETTINGS, _UNITS = Path("/proc/sys"), Path("/etc/systemd/system")
 _BLOCK = Path("/sys/class/block")

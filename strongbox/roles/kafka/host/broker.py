@@ -7,9 +7,9 @@ from dataclasses import dataclass
 from datetime import date
 from pathlib import Path
 
+from strongbox.engine.host.commands import lines
 from strongbox.protocol.connection import context, conversation
 from strongbox.roles.common.host.service import Service, service, unit_state
-from strongbox.roles.common.host.system import lines
 
 _ANSWERS_S = 5.0
 

@@ -5,8 +5,8 @@ from __future__ import annotations
 from dataclasses import dataclass
 from pathlib import Path
 
+from strongbox.engine.host.commands import lines, listens
 from strongbox.roles.common.host.service import is_older, unit_state
-from strongbox.roles.common.host.system import lines, listens
 
 
 @dataclass(frozen=True)

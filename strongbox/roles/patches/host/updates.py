@@ -1,6 +1,6 @@
 """Reports a host's pending operating system updates, without changing anything.
 
-Runs as root: ``python3 -I -c THIS UNIT [MANAGER JAVA]``, see `roles.common.programs`. Prints one
+Runs as root: ``python3 -I -c THIS UNIT [MANAGER JAVA]``, see `engine.bundler`. Prints one
 line of JSON with the fields of `roles.patches.facts.Updates`; without MANAGER, only the fields that
 need no package lists.
 """

@@ -7,8 +7,8 @@ from dataclasses import dataclass, replace
 from pathlib import Path
 from typing import Any
 
-from strongbox.roles.common.host.paths import path_state
-from strongbox.roles.common.plan import Kind, PathState
+from strongbox.engine.host.paths import path_state
+from strongbox.engine.plan import Kind, PathState
 
 #: A file beside the stores, which records that the cluster's CA directory is signed.
 CA_SIGNED = "ca-signed"

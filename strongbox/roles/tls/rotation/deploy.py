@@ -14,7 +14,7 @@ from functools import partial
 
 from pyinfra import host, logger
 
-from strongbox.roles.common.operations import barrier, once
+from strongbox.engine.operations import barrier, once
 from strongbox.roles.tls import anchors, manifest
 from strongbox.roles.tls.authority import Authorities, Stage
 from strongbox.roles.tls.deploy import open_keys, refuse_answers, refuse_strangers

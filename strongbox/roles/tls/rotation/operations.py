@@ -11,7 +11,7 @@ from pyinfra import host, logger, state
 from pyinfra.api.exceptions import OperationError
 from pyinfra.api.operation import operation
 
-from strongbox.roles.common.operations import Commands
+from strongbox.engine.operations import Commands
 from strongbox.roles.common.service import Service
 from strongbox.roles.tls import manifest, new_authority
 from strongbox.roles.tls.authority import Authorities, Authority, Stage

@@ -12,7 +12,7 @@ from dataclasses import replace
 import click
 from pyinfra import host
 
-from strongbox.roles.common.operations import barrier, once
+from strongbox.engine.operations import barrier, once
 from strongbox.roles.tls.deploy import open_keys, refuse_strangers
 from strongbox.roles.tls.facts import look, served
 from strongbox.roles.tls.operations import key_and_trust_stores

@@ -12,7 +12,7 @@ from typing import Annotated, ClassVar, Self
 
 from pydantic import AfterValidator, AliasChoices, BeforeValidator, Field, model_validator
 
-from strongbox.roles.common.settings import Names, RoleSettings
+from strongbox.engine.settings import Names, RoleSettings
 from strongbox.roles.tls.leaf import AuthorityName
 
 

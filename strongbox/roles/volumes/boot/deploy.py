@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from strongbox.roles.common.operations import managed_paths
+from strongbox.engine.operations import managed_paths
 from strongbox.roles.volumes.boot import files
 from strongbox.roles.volumes.boot.operations import known_to_custody, listening, removed
 

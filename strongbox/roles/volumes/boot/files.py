@@ -12,7 +12,7 @@ from dataclasses import dataclass
 from pathlib import Path
 
 import strongbox
-from strongbox.roles.common.plan import Kind, ManagedDirectory, ManagedFile, PathState
+from strongbox.engine.plan import Kind, ManagedDirectory, ManagedFile, PathState
 from strongbox.roles.custody.custodian import AtBoot
 from strongbox.roles.volumes import names
 from strongbox.system.distros import Need

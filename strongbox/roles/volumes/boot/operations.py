@@ -12,11 +12,11 @@ from pyinfra import host
 from pyinfra.api.command import StringCommand
 from pyinfra.api.operation import operation
 
+from strongbox.engine import bundler
+from strongbox.engine.operations import Commands, changing, observed, refuse, write_command
+from strongbox.engine.plan import Kind
 from strongbox.operator_io import secret_source
 from strongbox.operator_io.secret_source import SecretError
-from strongbox.roles.common import programs
-from strongbox.roles.common.operations import Commands, changing, observed, refuse, write_command
-from strongbox.roles.common.plan import Kind
 from strongbox.roles.custody.protocol import CustodyError
 from strongbox.roles.volumes.boot import files
 
@@ -31,7 +31,7 @@ systemctl disable --now --quiet strongbox-key.socket 2>/dev/null || :
 systemctl stop 'strongbox-key@*.service'
 rm -f {shlex.join(files.OWN_PATHS)}
 systemctl daemon-reload"""
-_TRIAL = programs.command(Path(__file__).with_name("try_identity.py"), 120)
+_TRIAL = bundler.command(Path(__file__).with_name("try_identity.py"), 120)
 
 # The credential is never written to a file in plaintext. The TPM releases it whatever was booted,
 # because an update of the Secure Boot lists would otherwise keep the host down: PCR 16 is for

@@ -1,6 +1,6 @@
 """Tests that the key service accepts a host credential and would unwrap the host's keys.
 
-Runs on hosts (see `roles.common.programs`) before the credential is sealed, and logs in as
+Runs on hosts (see `engine.bundler`) before the credential is sealed, and logs in as
 `key_service.py` will. Standard input is JSON, with the custody modules and the credential in
 base64.
 """

@@ -1,6 +1,6 @@
 """Inspects a block device's content and users, and provides the helpers for steps that change one.
 
-Runs on hosts, see `roles.common.programs`. Inspection writes to no device, and raises an error for
+Runs on hosts, see `engine.bundler`. Inspection writes to no device, and raises an error for
 anything that it cannot read.
 """
 
@@ -21,7 +21,7 @@ from functools import cached_property
 from pathlib import Path
 from typing import Any, NoReturn
 
-from strongbox.roles.common.host.system import lines, printed
+from strongbox.engine.host.commands import lines, printed
 from strongbox.roles.volumes.host.pins import read_pins
 from strongbox.roles.volumes.luks2 import AREA, AREAS, Header, Luks, copies_of, key_areas, read
 from strongbox.roles.volumes.pin import DECLARED

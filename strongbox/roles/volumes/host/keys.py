@@ -1,7 +1,7 @@
 """Host program that reads the LUKS headers of volumes and changes their keyslots and tokens.
 
 Runs on hosts, as root: ``python3 -I -c THIS STEP DEVICE DIGEST ARGUMENTS``, see
-`roles.common.programs`. DIGEST identifies the header for which the step was planned; the step
+`engine.bundler`. DIGEST identifies the header for which the step was planned; the step
 refuses any other. Keys arrive on stdin, one line of base64 each, and never appear in arguments.
 """
 
@@ -22,7 +22,7 @@ from collections.abc import Callable
 from dataclasses import asdict, replace
 from pathlib import Path
 
-from strongbox.roles.common.host.system import lines
+from strongbox.engine.host.commands import lines
 from strongbox.roles.volumes.host.disk import (
     BUSY,
     CHANGED,

@@ -5,7 +5,7 @@ from __future__ import annotations
 from dataclasses import replace
 from pathlib import Path
 
-from strongbox.roles.common.host.system import lines
+from strongbox.engine.host.commands import lines
 from strongbox.roles.volumes.host.disk import (
     CRYPTTAB,
     FSTAB,

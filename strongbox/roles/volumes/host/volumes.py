@@ -1,6 +1,6 @@
 """Host program that formats, opens and mounts a host's declared volumes.
 
-Runs on hosts, as root: ``python3 -I -c THIS STEP ARGUMENTS``, see `roles.common.programs`. Keys
+Runs on hosts, as root: ``python3 -I -c THIS STEP ARGUMENTS``, see `engine.bundler`. Keys
 arrive on stdin. Each step locks the disk that it changes and inspects it again, rather than
 trusting the plan.
 """
@@ -12,7 +12,7 @@ import shutil
 import subprocess
 from pathlib import Path
 
-from strongbox.roles.common.host.system import lines
+from strongbox.engine.host.commands import lines
 from strongbox.roles.volumes.host.disk import (
     BLOCK,
     HEAD,

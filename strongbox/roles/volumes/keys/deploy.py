@@ -11,7 +11,7 @@ from rich.table import Table
 
 from strongbox.compliance import cryptoperiods
 from strongbox.compliance.crypto_assets import KeyKind
-from strongbox.roles.common.operations import barrier, once
+from strongbox.engine.operations import barrier, once
 from strongbox.roles.volumes.assets import due_purposes
 from strongbox.roles.volumes.files import VolumeKeys, VolumesHost
 from strongbox.roles.volumes.keys import erase, plan

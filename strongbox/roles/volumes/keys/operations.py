@@ -15,8 +15,8 @@ from pyinfra import host, logger, state
 from pyinfra.api.command import StringCommand
 from pyinfra.api.operation import operation
 
-from strongbox.roles.common.operations import Commands, known, refuse, settled, showing_changes
-from strongbox.roles.common.readings import forget, read
+from strongbox.engine.fact_cache import forget, read
+from strongbox.engine.operations import Commands, known, refuse, settled, showing_changes
 from strongbox.roles.volumes.files import VolumeKeys, VolumesHost
 from strongbox.roles.volumes.host.disk import Looked
 from strongbox.roles.volumes.keys import erase as erasing

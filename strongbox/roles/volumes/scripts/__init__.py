@@ -10,8 +10,8 @@ from collections.abc import Callable, Sequence
 from dataclasses import dataclass, field
 from pathlib import Path
 
+from strongbox.engine import bundler
 from strongbox.operator_io.errors import OperatorError
-from strongbox.roles.common import programs
 from strongbox.roles.volumes.host.disk import BUSY, CHANGED, WRONG_KEY
 
 __all__ = ["BUSY", "CHANGED", "WRONG_KEY"]
@@ -20,7 +20,7 @@ _HOST = Path(__file__).parents[1] / "host"
 
 def text(name: str) -> str:
     """Return the source of the host program that implements the named step."""
-    return programs.program(_HOST / ("keys.py" if name.startswith("keys-") else "volumes.py"))
+    return bundler.program(_HOST / ("keys.py" if name.startswith("keys-") else "volumes.py"))
 
 
 def guard() -> bytes:

@@ -9,9 +9,9 @@ from dataclasses import dataclass, field
 from pathlib import Path
 from typing import NamedTuple
 
+from strongbox.engine.host.commands import lines
 from strongbox.protocol.connection import context, trust
 from strongbox.roles.common.host.service import Service, service
-from strongbox.roles.common.host.system import lines
 
 # A healthy server answers well within this time.
 _ANSWERS_S = 5.0

@@ -15,7 +15,7 @@ from pathlib import Path
 
 from strongbox.protocol.run_name import RUN_VARIABLE, run_name
 
-_PROJECT = Path(__file__).parents[3]
+_PROJECT = Path(__file__).parents[2]
 
 
 @dataclass(frozen=True)

@@ -11,9 +11,9 @@ from typing import TYPE_CHECKING, Any, ClassVar
 
 from strongbox.compliance.checks import Check, RoleClaim
 from strongbox.compliance.crypto_assets import Asset
-from strongbox.roles.common.listener import Listener
-from strongbox.roles.common.plan import ManagedDirectory, ManagedFile
-from strongbox.roles.common.readings import Question
+from strongbox.engine.fact_cache import Question
+from strongbox.engine.listener import Listener
+from strongbox.engine.plan import ManagedDirectory, ManagedFile
 
 if TYPE_CHECKING:  # the only type of a higher layer that roles refer to
     from strongbox.site.hosts import HostSite

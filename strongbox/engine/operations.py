@@ -28,20 +28,7 @@ from pyinfra.api.output import format_text
 from pyinfra.context import ctx_inventory
 
 from strongbox.compat.arguments import formerly
-from strongbox.operator_io.mask_secrets import mask
-from strongbox.roles.common.facts import HostBaseState, Missing, UnknownPackages
-from strongbox.roles.common.host.paths import path_states
-from strongbox.roles.common.host.texts import properties, texts
-from strongbox.roles.common.plan import (
-    Change,
-    Kind,
-    ManagedDirectory,
-    ManagedFile,
-    PathState,
-    PlanError,
-    plan_paths,
-)
-from strongbox.roles.common.readings import (
+from strongbox.engine.fact_cache import (
     Question,
     ask,
     forget,
@@ -51,6 +38,19 @@ from strongbox.roles.common.readings import (
     recall,
     remembered,
 )
+from strongbox.engine.facts import HostBaseState, Missing, UnknownPackages
+from strongbox.engine.host.paths import path_states
+from strongbox.engine.host.text_files import properties, texts
+from strongbox.engine.plan import (
+    Change,
+    Kind,
+    ManagedDirectory,
+    ManagedFile,
+    PathState,
+    PlanError,
+    plan_paths,
+)
+from strongbox.operator_io.mask_secrets import mask
 from strongbox.system.archive import ZOOKEEPER, Archive, ArchiveError, check_local
 from strongbox.system.distros import System, system_of, unserved
 

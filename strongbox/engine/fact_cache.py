@@ -22,7 +22,7 @@ from pyinfra.api.facts import FactBase
 from pyinfra.api.state import BaseStateCallback
 from typing_extensions import override
 
-from strongbox.roles.common.asking import Answer, Asked, Sent, Untold, answers, command
+from strongbox.engine.probes import Answer, Asked, Sent, Untold, answers, command
 
 T = TypeVar("T")
 

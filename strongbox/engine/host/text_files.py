@@ -2,9 +2,9 @@
 
 from __future__ import annotations
 
+from strongbox.engine.host.commands import lines
+from strongbox.engine.host.paths import regular
 from strongbox.operator_io.mask_secrets import mask
-from strongbox.roles.common.host.paths import regular
-from strongbox.roles.common.host.system import lines
 
 
 def texts(paths: list[str]) -> dict[str, list[str]]:

@@ -29,8 +29,8 @@ from pydantic import (
 from pydantic.config import JsonDict
 from pydantic.fields import FieldInfo
 
+from strongbox.engine.setting_aliases import both_given, names_of, respell
 from strongbox.operator_io.errors import OperatorError
-from strongbox.roles.common.aliases import both_given, names_of, respell
 from strongbox.system.distros import Need
 
 CLUSTER_NAME = re.compile(r"[a-z][a-z0-9-]{0,29}")

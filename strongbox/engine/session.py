@@ -19,8 +19,8 @@ from pyinfra.api.exceptions import PyinfraError
 from pyinfra.api.state import BaseStateCallback
 
 from strongbox import version
+from strongbox.engine.operations import once
 from strongbox.protocol.run_name import RUN_VARIABLE, run_name
-from strongbox.roles.common.operations import once
 from strongbox.system.distros import system_of, unserved
 
 KEEPALIVE_S = 30

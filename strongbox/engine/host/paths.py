@@ -12,7 +12,7 @@ from functools import cache
 from io import BufferedReader
 from typing import Any
 
-from strongbox.roles.common.plan import Kind, PathState
+from strongbox.engine.plan import Kind, PathState
 
 _ACLS = ("system.posix_acl_access", "system.posix_acl_default")
 

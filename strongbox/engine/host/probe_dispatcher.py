@@ -1,7 +1,7 @@
 """Runs probes on a host: loads the modules it is sent, calls each function, and prints a line for
 each.
 
-Runs on hosts, as root: ``python3 -I -c THIS FUNCTION…``, see `roles.common.asking`. The functions'
+Runs on hosts, as root: ``python3 -I -c THIS FUNCTION…``, see `engine.probes`. The functions'
 arguments and the modules' source come on stdin, in JSON. Each module gets its own namespace.
 """
 

@@ -21,12 +21,12 @@ from pyinfra.api.exceptions import OperationError
 from pyinfra.api.facts import FactBase
 from typing_extensions import override
 
-from strongbox.roles.common import programs
-from strongbox.roles.common.facts import END, complete, shell_words
+from strongbox.engine import bundler
+from strongbox.engine.facts import END, complete, shell_words
 from strongbox.system.archive import SOFTWARE
 
 T = TypeVar("T")
-_PROGRAM = Path(__file__).parent / "host/answers.py"
+_PROGRAM = Path(__file__).parent / "host/probe_dispatcher.py"
 _NEW = "new"
 # Debian may have no python3, or only python3-minimal, which lacks json. A host without strongbox's
 # software is new; on any other, Python was removed.
@@ -94,7 +94,7 @@ class Sent:
 
     def __iter__(self) -> Iterator[str]:
         modules = {item.function.__module__: Path(getfile(item.function)) for item in self.asked}
-        texts = {name: programs.program(path) for name, path in modules.items()}
+        texts = {name: bundler.program(path) for name, path in modules.items()}
         yield json.dumps({"arguments": [it.arguments for it in self.asked], "modules": texts})
 
     def readlines(self) -> list[str]:
@@ -106,7 +106,7 @@ def command(asked: Sequence[Asked[Any]]) -> StringCommand:
     all.
     """
     names = shell_words([str(item) for item in asked])
-    return StringCommand("python3 -I -c", QuoteString(programs.program(_PROGRAM)), *names, _WITHOUT)
+    return StringCommand("python3 -I -c", QuoteString(bundler.program(_PROGRAM)), *names, _WITHOUT)
 
 
 def answers(asked: Sequence[Asked[T]], lines: Sequence[str]) -> list[T | Untold] | None:

@@ -1,0 +1,1 @@
+"""Code that the engine runs on hosts: the probe dispatcher, and probes of files."""
