@@ -15,11 +15,11 @@ from cryptography.x509.oid import ExtendedKeyUsageOID
 from lab.state import USER, Lab
 from strongbox.declared.cluster import Cluster
 from strongbox.engine.plan import ManagedDirectory, ManagedFile
-from strongbox.roles.common.java_host import stores_digest_command
 from strongbox.roles.tls import stores
 from strongbox.roles.tls.operations import MODE as STORE_MODE
 from strongbox.roles.tls.reading import wanted_stores
 from strongbox.roles.zookeeper.files import four_letter_command
+from strongbox.services.java_service import stores_digest_command
 from strongbox.site import HostSite, site
 from strongbox.system.distros import DEBIAN
 

@@ -30,7 +30,6 @@ from strongbox.roles.access.settings import AccessSettings, Application
 from strongbox.roles.adoption import plan as adoption
 from strongbox.roles.adoption.settings import AdoptSettings
 from strongbox.roles.audit.settings import AuditSettings
-from strongbox.roles.common.java_host import ServiceSettings
 from strongbox.roles.connect.files import PRINCIPAL, group
 from strongbox.roles.connect.files import rights as rights_of_workers
 from strongbox.roles.connect.settings import ConnectSettings
@@ -59,6 +58,7 @@ from strongbox.roles.tls.settings import TlsSettings
 from strongbox.roles.volumes.files import known_volumes
 from strongbox.roles.volumes.settings import VolumesSettings
 from strongbox.roles.zookeeper.settings import ZookeeperSettings
+from strongbox.services.java_service import ServiceSettings
 
 
 @dataclass(frozen=True)

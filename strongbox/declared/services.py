@@ -6,7 +6,6 @@ from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass
 from typing import Any
 
-from strongbox.roles.common.java_host import ServiceSettings
 from strongbox.roles.connect import settings as connect
 from strongbox.roles.connect.settings import ConnectSettings
 from strongbox.roles.controller import settings as controller
@@ -15,6 +14,7 @@ from strongbox.roles.kafka import settings as kafka
 from strongbox.roles.kafka.settings import KafkaSettings
 from strongbox.roles.zookeeper import settings as zookeeper
 from strongbox.roles.zookeeper.settings import ZookeeperSettings
+from strongbox.services.java_service import ServiceSettings
 
 ZOOKEEPERS = "zookeepers"
 CONTROLLERS = "controllers"

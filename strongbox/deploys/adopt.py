@@ -17,10 +17,10 @@ from strongbox.declared.cluster import Cluster, in_phase
 from strongbox.deploys import site
 from strongbox.engine.operations import in_run, once, refuse
 from strongbox.roles.adoption.plan import Phase, goal
-from strongbox.roles.common.lifecycle import next_phase
 from strongbox.roles.controller import deploy as controller
 from strongbox.roles.moves.deploy import forget, move, reach
 from strongbox.running.session import begin
+from strongbox.services.lifecycle import next_phase
 from strongbox.site import site as declared
 from strongbox.site.access import questions
 from strongbox.site.adoption import (

@@ -16,8 +16,6 @@ from pyinfra import host
 
 from strongbox.deploys import unlock
 from strongbox.engine.operations import Commands
-from strongbox.roles.common.lifecycle import start, turn_by_turn
-from strongbox.roles.common.rounds import Rounds
 from strongbox.roles.kafka import deploy as kafka
 from strongbox.roles.kafka.operations import KAFKA
 from strongbox.roles.patches.operations import PatchedHost, patch, patched, patched_in_batch
@@ -25,6 +23,8 @@ from strongbox.roles.volumes import deploy as volumes
 from strongbox.roles.volumes.keys.operations import opened_again
 from strongbox.roles.volumes.operations import mounted_volumes
 from strongbox.running.session import begin
+from strongbox.services.lifecycle import start, turn_by_turn
+from strongbox.services.restart_rounds import Rounds
 from strongbox.site import HostSite, in_turn, site, spared
 
 

@@ -20,12 +20,12 @@ from strongbox.roles.access import revocations, words
 from strongbox.roles.access.operations import UsesNoted, in_force
 from strongbox.roles.access.plan import revoked
 from strongbox.roles.access.uses import ANONYMOUS, Noted, Use, of_applications, together
-from strongbox.roles.common.kafka_node import BROKER_PRINCIPAL
 from strongbox.roles.kafka.facts import runs_kafka_3_question
 from strongbox.roles.kafka.settings import KafkaSettings
 from strongbox.roles.tls import identities
 from strongbox.roles.tls.identities import Identity
 from strongbox.running.hosts import Hosts, Unanswered, opened
+from strongbox.services.kafka_node import BROKER_PRINCIPAL
 from strongbox.site.access import noting, questions, super_users
 from strongbox.site.hosts import site
 from strongbox.site.upgrade import locked_out

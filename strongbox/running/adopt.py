@@ -38,11 +38,11 @@ from strongbox.roles.access.change import batches
 from strongbox.roles.access.plan import INTERNAL
 from strongbox.roles.access.settings import settings_of_topic
 from strongbox.roles.adoption.plan import hidden
-from strongbox.roles.common import kafka_configs
-from strongbox.roles.common.ask_quorum import open_
 from strongbox.roles.kafka.settings import KafkaSettings
 from strongbox.roles.moves.brokers import SAFETY, largest
 from strongbox.running.joining import Member
+from strongbox.services import kafka_configs
+from strongbox.services.host.quorum_admin import open_
 
 _PORT = 9092
 _LEAST = KafkaSettings.model_fields["min_insync_replicas"].default

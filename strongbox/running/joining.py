@@ -8,9 +8,9 @@ from dataclasses import dataclass, field
 from typing import Any
 
 from strongbox.protocol.kafka_api import BY_DEFAULT, FORGETS, Setting
-from strongbox.roles.common import kafka_configs
-from strongbox.roles.common.kafka_node import CONTROLLER
 from strongbox.roles.kafka.settings import checked
+from strongbox.services import kafka_configs
+from strongbox.services.kafka_node import CONTROLLER
 
 Settings = Mapping[str, Setting]
 _PLAINTEXT = "PLAINTEXT"

@@ -11,9 +11,9 @@ from strongbox.roles.access.host.super_users import SuperUsers
 from strongbox.roles.access.part import Access
 from strongbox.roles.access.plan import Wanted
 from strongbox.roles.access.settings import Application
-from strongbox.roles.common.kafka_node import CONTROLLER_PRINCIPAL
 from strongbox.roles.connect.files import PRINCIPAL, rights
 from strongbox.roles.kafka.commands import question
+from strongbox.services.kafka_node import CONTROLLER_PRINCIPAL
 from strongbox.site.hosts import site
 
 

@@ -27,9 +27,6 @@ from strongbox.roles.access.part import Access
 from strongbox.roles.audit.assets import SiemAssets
 from strongbox.roles.audit.part import Audit
 from strongbox.roles.common.deploy import HostBase
-from strongbox.roles.common.java_host import UnitGuard
-from strongbox.roles.common.kafka_node import Ensemble
-from strongbox.roles.common.lifecycle import Lifecycle
 from strongbox.roles.common.rules import OwnRules
 from strongbox.roles.common.software import RunningService, Software
 from strongbox.roles.connect.files import ConnectHost
@@ -63,6 +60,9 @@ from strongbox.roles.volumes.files import VolumesHost
 from strongbox.roles.volumes.operations import was_closed
 from strongbox.roles.volumes.part import OpensAtBoot, Volumes
 from strongbox.roles.zookeeper.files import ZookeeperHost
+from strongbox.services.java_service import UnitGuard
+from strongbox.services.kafka_node import Ensemble
+from strongbox.services.lifecycle import Lifecycle
 from strongbox.site import connect, connectors, controller, kafka, parts, zookeeper
 from strongbox.site.java import NewJava
 from strongbox.site.key_exchange import HybridKeyExchange

@@ -13,7 +13,7 @@ from pyinfra.api.operation import operation
 from strongbox.engine.fact_cache import Question, ask, question, recall
 from strongbox.engine.host_role import Part
 from strongbox.engine.operations import Commands, base_question, changing, known, refuse
-from strongbox.roles.common.host import java as on_host
+from strongbox.services.host import java_probe
 
 _WHAT = "whether common_java exists"
 
@@ -39,7 +39,7 @@ class NewJava(Part):
     def _question(self) -> Question[bool]:
         """The probe for whether the service is running while common_java does not exist."""
         node = self.here.node
-        return question(on_host.is_missing_for_restart, node.unit, node.common.java, blank=False)
+        return question(java_probe.is_missing_for_restart, node.unit, node.common.java, blank=False)
 
     def _refuse_unless_installed(self) -> None:
         """Raise OperationError if Java is missing and this run installs no package that may have

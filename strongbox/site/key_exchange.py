@@ -1,6 +1,6 @@
 """Refuses a run that would lock a host out of a listener that requires hybrid key exchange.
 
-`roles.common.key_exchange` has the rules. A cluster that neither declares nor runs such a listener
+`services.key_exchange_plan` has the rules. A cluster that neither declares nor runs such a listener
 costs one probe, which is batched with the run's other probes.
 """
 
@@ -29,11 +29,11 @@ from strongbox.engine.operations import (
     once,
     refuse,
 )
-from strongbox.roles.common import key_exchange
-from strongbox.roles.common.host import key_exchange as on_host
-from strongbox.roles.common.host.key_exchange import Clients, Process
-from strongbox.roles.common.key_exchange import Listeners, Peer
 from strongbox.roles.controller.files import STORE as CONTROLLER
+from strongbox.services import key_exchange_plan
+from strongbox.services.host import key_exchange as on_host
+from strongbox.services.host.key_exchange import Clients, Process
+from strongbox.services.key_exchange_plan import Listeners, Peer
 
 if TYPE_CHECKING:
     from strongbox.site.hosts import HostSite
@@ -73,7 +73,7 @@ def installed_clients(peer: Peer, listeners: Listeners, asked: Question[Clients]
     if state.is_executing:
         clients = known(ask(asked, host.name), "the key exchange of its TLS clients")
         current = replace(peer, clients=clients, installs=False)
-        if problem := next(key_exchange.problems_of(current, listeners), ""):
+        if problem := next(key_exchange_plan.problems_of(current, listeners), ""):
             raise refuse(problem)
     yield StringCommand(":")
 
@@ -84,7 +84,7 @@ def refuse_lockouts(here: HostSite) -> None:
     Also warn that applications and operators' tools, which cannot be tested, may be locked out.
     """
     peers = _peers(here)
-    if lockouts := key_exchange.problems(peers):
+    if lockouts := key_exchange_plan.problems(peers):
         raise OperationError("\n    ".join(lockouts))
     for name, setting in Listeners.of(peers.values()).tightened.items():
         if name != CONTROLLER:

@@ -11,13 +11,13 @@ from pyinfra.api.exceptions import OperationError
 
 from strongbox.declared.cluster import Cluster
 from strongbox.engine.operations import known, properties_question
-from strongbox.roles.common.java_host import JavaHost
-from strongbox.roles.common.lifecycle import Lifecycle
-from strongbox.roles.common.service import Service
 from strongbox.roles.migration import plan
 from strongbox.roles.migration.facts import EnsembleState
 from strongbox.roles.migration.operations import told
 from strongbox.roles.migration.plan import Phase, Standing, needs_zookeeper, present
+from strongbox.services.java_service import JavaHost
+from strongbox.services.lifecycle import Lifecycle
+from strongbox.services.systemd import Service
 from strongbox.site import parts
 from strongbox.site.hosts import CONTROLLER, KAFKA, service_of, site
 

@@ -13,8 +13,6 @@ from strongbox.declared.cluster import Cluster, Node
 from strongbox.engine.settings import SettingsError
 from strongbox.roles.adoption.plan import Phase as Adoption
 from strongbox.roles.audit import files as audit_files
-from strongbox.roles.common.java_host import Folders, Recorded, UnitGuard
-from strongbox.roles.common.kafka_node import Ensemble, Quorum
 from strongbox.roles.connect.files import PRINCIPAL
 from strongbox.roles.connectors.settings import Connector
 from strongbox.roles.controller.settings import ControllerSettings
@@ -47,6 +45,8 @@ from strongbox.roles.tls.external import ExternalError
 from strongbox.roles.tls.identities import IdentityError
 from strongbox.roles.volumes import files as volumes_files
 from strongbox.roles.volumes.files import VolumesHost
+from strongbox.services.java_service import Folders, Recorded, UnitGuard
+from strongbox.services.kafka_node import Ensemble, Quorum
 from strongbox.system import archive as archives
 from strongbox.system.archive import Archive, ArchiveError
 

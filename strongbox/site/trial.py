@@ -17,16 +17,16 @@ from pyinfra.api.operation import operation
 from strongbox.engine import bundler
 from strongbox.engine.operations import Commands, barrier, changing, observed
 from strongbox.engine.plan import Kind
-from strongbox.roles.common import jvm
 from strongbox.roles.common.host import trial as on_host
 from strongbox.roles.common.host.trial import TRIAL_UNIT, Trial
-from strongbox.roles.common.java_host import templates
 from strongbox.roles.metrics import files as metrics
 from strongbox.roles.metrics.part import Metrics
 from strongbox.roles.volumes import scripts
 from strongbox.roles.volumes.host.disk import ONLY_THIS_KEY, WITH_FILES
 from strongbox.roles.volumes.host.volumes import FORMAT, KEY, STORE_TOKEN
 from strongbox.roles.volumes.pin import DECLARED
+from strongbox.services import jvm
+from strongbox.services.java_service import templates
 from strongbox.site.host import journal_query
 from strongbox.site.hosts import HostSite
 

@@ -23,11 +23,11 @@ from strongbox.declared.inventory import read_cluster
 from strongbox.deploys import site  # noqa: F401 - what it imports, most deploys do
 from strongbox.engine import bundler
 from strongbox.engine.settings import SettingsError
-from strongbox.roles.common import lifecycle
 from strongbox.roles.ebs import aws
 from strongbox.roles.kafka import files as kafka
 from strongbox.roles.zookeeper import files as zookeeper
 from strongbox.running.process import end
+from strongbox.services import lifecycle
 from strongbox.site import parts
 from tests.unit.tls_support import FastAge
 

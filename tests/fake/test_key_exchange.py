@@ -1,7 +1,7 @@
 """A run asks all hosts before a listener becomes hybrid-only, and tests what it installs."""
 
 from strongbox.engine.facts import END
-from strongbox.roles.common.host.key_exchange import Clients, Process
+from strongbox.services.host.key_exchange import Clients, Process
 from tests.answers import answer
 from tests.fake.conftest import ended
 

@@ -3,7 +3,7 @@
 import sys
 
 from strongbox.engine.facts import END
-from strongbox.roles.common.host.java import is_missing_for_restart
+from strongbox.services.host.java_probe import is_missing_for_restart
 from tests.answers import answer
 from tests.fake.conftest import ended
 

@@ -12,7 +12,6 @@ from pyinfra.api.exceptions import OperationError
 
 from strongbox.engine.session import RunOptions
 from strongbox.engine.settings import SettingsError
-from strongbox.roles.common.service import Service
 from strongbox.roles.tls import authority, keys, stores
 from strongbox.roles.tls.authority import AuthorityError, Stage
 from strongbox.roles.tls.facts import HostStores, Served
@@ -23,6 +22,7 @@ from strongbox.roles.tls.rotation import deploy, operations, recovery, table
 from strongbox.roles.tls.rotation.deploy import advance_authorities, nobody_waits, on_this_machine
 from strongbox.roles.tls.rotation.plan import SIEM, Forecast, Step
 from strongbox.roles.tls.rotation.settings import RotateSettings
+from strongbox.services.systemd import Service
 from tests.fake.recorded_certificates import NOW, Recorded
 from tests.unit.test_kafka_operations import NAMES, Run
 from tests.unit.tls_support import CLUSTER, make_authority

@@ -20,8 +20,8 @@ import gevent
 from pyinfra import host, state
 from pyinfra.api.operation import operation
 from pyinfra.facts.server import Command
-from strongbox.roles.common.lifecycle import patiently
-from strongbox.roles.common.service import renewed_command, start_commands
+from strongbox.services.lifecycle import patiently
+from strongbox.services.systemd import renewed_command, start_commands
 from strongbox.engine.session import begin
 from strongbox.running import output
 

@@ -61,10 +61,6 @@ from strongbox.roles.access.plan import Topic, Wanted, denials
 from strongbox.roles.audit.host import search
 from strongbox.roles.audit.host.chain import check_export
 from strongbox.roles.audit.host.events import parse_event
-from strongbox.roles.common.java_host import Recorded, stores_digest_command
-from strongbox.roles.common.kafka_node import CONTROLLER, Quorum
-from strongbox.roles.common.redacted_log import RedactedLog
-from strongbox.roles.common.service import renewed_command
 from strongbox.roles.controller.files import CONFIG, STORE, ControllerHost
 from strongbox.roles.controller.settings import ControllerSettings
 from strongbox.roles.evidence.probes import ask, look
@@ -90,6 +86,10 @@ from strongbox.roles.tls.stores import (
     pkcs12_truststore,
     read_pem,
 )
+from strongbox.services.java_service import Recorded, stores_digest_command
+from strongbox.services.kafka_node import CONTROLLER, Quorum
+from strongbox.services.log4j import RedactedLog
+from strongbox.services.systemd import renewed_command
 from strongbox.site.access import wanted
 from tests import signing_ca
 from tests.examples import THOROUGH, examples, takes_long

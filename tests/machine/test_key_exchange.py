@@ -4,8 +4,8 @@ import datetime
 
 import pytest
 
-from strongbox.roles.common.host import key_exchange
 from strongbox.roles.tls import leaf
+from strongbox.services.host import key_exchange
 from tests.machine.test_access import CLUSTER, NAME, Java, libs, make_cluster, ours, stored
 from tests.speed import HANGS_S, JAVA
 

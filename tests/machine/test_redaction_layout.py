@@ -12,10 +12,10 @@ from pathlib import Path
 import pytest
 
 from lab.dist.__main__ import KAFKA_3, KAFKA_4, unpack
-from strongbox.roles.common.redacted_log import RedactedLog
 from strongbox.roles.redaction.files import Redactor
 from strongbox.roles.redaction.rules import MASK, load
 from strongbox.roles.redaction.settings import RedactionSettings
+from strongbox.services.log4j import RedactedLog
 from tests.examples import takes_long
 from tests.speed import JAVA
 

@@ -12,9 +12,9 @@ import pytest
 
 from lab.dist.__main__ import KAFKA_3, KAFKA_4, build
 from strongbox.roles.access.settings import _CONFIG_REFUSED as REFUSED_OF_TOPICS
-from strongbox.roles.common.kafka_configs import definitions, problem
 from strongbox.roles.kafka.releases import Release, release_of
 from strongbox.roles.kafka.settings import _CONFIG_REFUSED
+from strongbox.services.kafka_configs import definitions, problem
 from strongbox.system.archive import resolve
 from tests.examples import takes_long
 from tests.machine.software import jars

@@ -8,9 +8,9 @@ import pytest
 
 from strongbox.protocol import kafka_api
 from strongbox.protocol.kafka_api import Replica, Setting
-from strongbox.roles.common import ask_quorum
-from strongbox.roles.common.kafka_node import Quorum
 from strongbox.roles.tls.stores import StoreType
+from strongbox.services.host import quorum_admin
+from strongbox.services.kafka_node import Quorum
 from tests.unit.test_common_frames import (
     ACTIVE,
     CONTROLLERS,
@@ -118,8 +118,8 @@ def test_a_controller_that_cannot_take_its_vote_is_given_it():
 
     question = {"node": 1002, "own": "c2:9096", "listeners": [["CONTROLLER", 9096]]}
     for voters in ([leader], [leader, old]):
-        ask_quorum.vote(question, kafka_api.SeenQuorum(1001, voters, [new]), ask)
-    ask_quorum.vote(
+        quorum_admin.vote(question, kafka_api.SeenQuorum(1001, voters, [new]), ask)
+    quorum_admin.vote(
         question, kafka_api.SeenQuorum(1001, [leader], [old]), ask
     )  # it is not in step yet
     give, take = (
@@ -139,21 +139,21 @@ def test_old_controllers_let_others_vote_and_lose_their_votes():
 
     def step(act):
         with pytest.MonkeyPatch.context() as patch:
-            patch.setattr(ask_quorum, "active", lambda _: kafka_api.SeenQuorum(9, **found))
+            patch.setattr(quorum_admin, "active", lambda _: kafka_api.SeenQuorum(9, **found))
             act(ask)
 
     for of in ([9, 1001], [9]):  # the active one goes last
         with pytest.raises(kafka_api.FrameError):
-            step(partial(ask_quorum.take, of))
+            step(partial(quorum_admin.take, of))
     assert asked == [
         kafka_api.REMOVE_VOTER.frame(None, it.id, it.directory) for it in (ours, leader)
     ]
     found["voters"] = [ours]
-    step(partial(ask_quorum.take, [9]))
-    step(ask_quorum.open_)
+    step(partial(quorum_admin.take, [9]))
+    step(quorum_admin.open_)
     assert len(asked) == 2
     found["voters"] = [Replica(9, "00" * 16, 5000)]
-    step(ask_quorum.open_)
+    step(quorum_admin.open_)
     (frame,) = asked[2:]
     assert b"kraft.version" in frame
 
@@ -167,9 +167,9 @@ def test_nodes_that_were_upgraded_before_the_last_controller_are_named(monkeypat
     told = f"Invalid update version 1. Broker 1 does not support this {what}"
     answer = bytes(9) + struct.pack(">hB", 95, len(told) + 1) + told.encode() + b"\0"
     static = kafka_api.SeenQuorum(9, [Replica(9, "00" * 16, 5000)], [])
-    monkeypatch.setattr(ask_quorum, "active", lambda _: static)
+    monkeypatch.setattr(quorum_admin, "active", lambda _: static)
     with pytest.raises(kafka_api.FrameError, match=why):
-        ask_quorum.open_(lambda _: answer, only_tries=True)
+        quorum_admin.open_(lambda _: answer, only_tries=True)
 
 
 @pytest.mark.parametrize("answer", [0, 1], ids=["forgotten", "was forgotten before"])
@@ -198,6 +198,6 @@ def test_controllers_that_could_never_be_forgotten_are_upgraded_first(stores, le
 
 def test_any_controller_tells_its_cluster_and_the_active_one():
     identifier = "yT2dNSqMQQmIXjyEIiYfBA"
-    assert ask_quorum.identify(lambda _: CONTROLLERS) == (identifier, "localhost:19091")
+    assert quorum_admin.identify(lambda _: CONTROLLERS) == (identifier, "localhost:19091")
     without = CONTROLLERS.replace(bytes.fromhex("000003e903"), bytes.fromhex("ffffffff03"))
-    assert ask_quorum.identify(lambda _: without) == (identifier, "")
+    assert quorum_admin.identify(lambda _: without) == (identifier, "")

@@ -6,10 +6,10 @@ import struct
 import pytest
 from pyinfra.api.exceptions import OperationError
 
-from strongbox.roles.common import ask_zookeeper
-from strongbox.roles.common.ask_zookeeper import Nodes, identify, leave
 from strongbox.roles.migration.facts import EnsembleState
 from strongbox.roles.migration.operations import told
+from strongbox.services.host import zookeeper_admin
+from strongbox.services.host.zookeeper_admin import Nodes, identify, leave
 from tests.unit.test_kafka_operations import NAMES, Run
 
 BEFORE = {
@@ -49,7 +49,7 @@ class ZooKeeper:
 
 
 def look(nodes):
-    return dict(json.loads(ask_zookeeper.look(Nodes(ZooKeeper(nodes), "/kafka"))))
+    return dict(json.loads(zookeeper_admin.look(Nodes(ZooKeeper(nodes), "/kafka"))))
 
 
 def test_each_phase_is_told_from_the_others():
@@ -90,7 +90,7 @@ def test_only_what_controllers_left_is_taken_out():
 def test_why_zookeeper_does_not_answer_is_told():
     stores = {"keystore": "/absent.pem", "truststore": "/absent.pem", "password": ""}
     with pytest.raises(SystemExit) as ended:
-        ask_zookeeper.main({"servers": ["zk1:2281"], "chroot": "/kafka", **stores}, "look")
+        zookeeper_admin.main({"servers": ["zk1:2281"], "chroot": "/kafka", **stores}, "look")
     said = EnsembleState().process([str(ended.value), "--end--"])
 
     with pytest.raises(OperationError, match="No such file"), Run({}) as run, run.on(NAMES[0]):

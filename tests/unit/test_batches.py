@@ -7,10 +7,10 @@ import pytest
 from hypothesis import given, seed, settings
 from hypothesis import strategies as st
 
-from strongbox.roles.common.batches import Placement
-from strongbox.roles.common.turns import Server, foretold, in_batches, revised
 from strongbox.roles.kafka.placement import batch_refusal, neighbours
 from strongbox.roles.kafka.plan import Partition
+from strongbox.services.restart_batches import Placement
+from strongbox.services.restart_order import Server, foretold, in_batches, revised
 from tests.examples import examples
 
 MIN_ISR = 2

@@ -5,7 +5,7 @@ import subprocess
 
 import pytest
 
-from strongbox.roles.common.jvm import listens_command, options
+from strongbox.services.jvm import listens_command, options
 
 
 @pytest.mark.parametrize("family", [socket.AF_INET, socket.AF_INET6])

@@ -13,20 +13,21 @@ import vermin
 import strongbox
 from strongbox.engine.bundler import program
 from strongbox.roles.access import change
-from strongbox.roles.common import ask_quorum, ask_zookeeper, relay
+from strongbox.roles.common import relay
 from strongbox.roles.custody.custodian import modules
 from strongbox.roles.evidence import probes
 from strongbox.roles.kafka import ask_brokers, set_users
 from strongbox.roles.tls import check_client
 from strongbox.roles.volumes.boot import key_service, try_identity
 from strongbox.roles.volumes.boot.files import PIN_MODULES
+from strongbox.services.host import quorum_admin, zookeeper_admin
 from tests.speed import HANGS_S
 
 PROGRAMS = [
     *(path for path in Path(probes.__file__).parent.glob("*.py") if path.name != "__init__.py"),
     Path(ask_brokers.__file__),
-    Path(ask_quorum.__file__),
-    Path(ask_zookeeper.__file__),
+    Path(quorum_admin.__file__),
+    Path(zookeeper_admin.__file__),
     Path(set_users.__file__),
     Path(change.__file__),
 ]

@@ -10,10 +10,10 @@ from types import SimpleNamespace
 import pytest
 
 from strongbox.engine.host.paths import regular
-from strongbox.roles.common.host import service as host_service
-from strongbox.roles.common.host.service import service
-from strongbox.roles.common.java_host import stores_digest_command
-from strongbox.roles.common.service import reload_command, renewed_command, start_commands
+from strongbox.services.host import service_state
+from strongbox.services.host.service_state import service
+from strongbox.services.java_service import stores_digest_command
+from strongbox.services.systemd import reload_command, renewed_command, start_commands
 from tests.speed import until
 
 # Each pause takes 5 s, and the process has used so many hundredths of a second more.
@@ -163,8 +163,8 @@ def test_what_is_told_of_a_service(tmp_path, monkeypatch):
     run = tmp_path / "run"
     run.mkdir()
     (run / "started-with").write_text(f"config {'1' * 64}\nstores {'2' * 64}\nsecret CANARY\n")
-    monkeypatch.setattr(host_service, "regular", lambda path: (run / Path(path).name).open("rb"))
-    monkeypatch.setattr(host_service, "_FULL", 0)
+    monkeypatch.setattr(service_state, "regular", lambda path: (run / Path(path).name).open("rb"))
+    monkeypatch.setattr(service_state, "_FULL", 0)
     seen = service("kafka", [str(tmp_path), "/none"], stores)
     assert (seen["running"], seen["enabled"], seen["askable"]) == (True, True, True)
     assert seen["stores"] == as_in_units.strip()
@@ -180,17 +180,17 @@ def test_what_is_told_of_a_service(tmp_path, monkeypatch):
 
 
 def test_a_service_can_put_anything_into_its_folder(tmp_path, monkeypatch):
-    monkeypatch.setattr(host_service, "regular", lambda path: regular(str(tmp_path / "there")))
+    monkeypatch.setattr(service_state, "regular", lambda path: regular(str(tmp_path / "there")))
     os.mkfifo(tmp_path / "there")
-    assert host_service.said_by("kafka", "stores") == ""
+    assert service_state.said_by("kafka", "stores") == ""
     (tmp_path / "there").unlink()
     (tmp_path / "there").symlink_to("/etc/passwd")
-    assert host_service.said_by("kafka", "stores") == ""
+    assert service_state.said_by("kafka", "stores") == ""
 
 
 def test_a_link_in_place_of_a_store_is_none_that_a_service_uses(tmp_path):
     store, link = tmp_path / "a.pem", tmp_path / "b.pem"
     store.write_text("a")
     link.symlink_to(store)
-    digest = host_service.stores_digest
+    digest = service_state.stores_digest
     assert digest([str(store), str(link)]) == digest([str(store)]) != digest([])

@@ -9,8 +9,6 @@ import pytest
 from strongbox.declared.cluster import Declared, load
 from strongbox.engine.plan import ManagedFile
 from strongbox.engine.settings import CommonSettings
-from strongbox.roles.common.java_host import UnitGuard
-from strongbox.roles.common.kafka_node import Ensemble, Quorum
 from strongbox.roles.controller.files import STORE, ControllerHost, Layout, wanted
 from strongbox.roles.controller.settings import ControllerSettings, problems
 from strongbox.roles.kafka.files import properties as broker_properties
@@ -18,6 +16,8 @@ from strongbox.roles.kafka.files import wanted as of_broker
 from strongbox.roles.kafka.releases import KAFKA_4
 from strongbox.roles.tls import leaf
 from strongbox.roles.tls.stores import StoreType, paths
+from strongbox.services.java_service import UnitGuard
+from strongbox.services.kafka_node import Ensemble, Quorum
 from strongbox.site.controller import _of_brokers
 from tests.unit.host_files import LOG, written
 from tests.unit.host_files import properties as parsed

@@ -11,12 +11,12 @@ from pyinfra.api.exceptions import OperationError
 
 from strongbox.engine.fact_cache import forget
 from strongbox.protocol.kafka_api import Replica, SeenQuorum
-from strongbox.roles.common import lifecycle
-from strongbox.roles.common.lifecycle import Lifecycle, restart, start
 from strongbox.roles.controller import deploy, operations
 from strongbox.roles.controller.files import started_with
 from strongbox.roles.controller.host.controller import SeenController
 from strongbox.roles.controller.operations import CONTROLLER
+from strongbox.services import lifecycle
+from strongbox.services.lifecycle import Lifecycle, restart, start
 from tests.answers import answer
 from tests.unit.test_controller_files import COMMON, host
 from tests.unit.test_kafka_operations import NAMES, Run

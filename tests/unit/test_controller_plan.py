@@ -5,7 +5,6 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from strongbox.protocol.kafka_api import IN_STEP_MS, Replica, SeenQuorum
-from strongbox.roles.common.service import Service
 from strongbox.roles.controller.plan import (
     Reason,
     Refusal,
@@ -15,6 +14,7 @@ from strongbox.roles.controller.plan import (
     majority,
     removed,
 )
+from strongbox.services.systemd import Service
 from tests.examples import examples
 
 NOW = 1_000_000

@@ -10,7 +10,6 @@ import pytest
 
 from strongbox.engine.plan import Kind, ManagedDirectory, ManagedFile, PathState
 from strongbox.protocol import kafka_api
-from strongbox.roles.common import faults
 from strongbox.roles.evidence import broker_checks, judge, requirements
 from strongbox.roles.evidence.facts import question
 from strongbox.roles.evidence.model import (
@@ -26,6 +25,7 @@ from strongbox.roles.evidence.model import (
 )
 from strongbox.roles.evidence.process_checks import known_faults
 from strongbox.roles.evidence.requirements import REQUIREMENTS
+from strongbox.services import advisories
 from strongbox.site import evidence
 
 NOW = datetime.datetime(2030, 5, 1, 12, 0, tzinfo=datetime.UTC)
@@ -282,29 +282,33 @@ def test_workers_have_faults_of_their_own():
     """Brokers close theirs by how they start, and workers start otherwise."""
     said = seen()
     said["process"]["arguments"].remove("strongbox.Start")
-    said["process"]["arguments"].append(faults.NO_OAUTH_URLS)
+    said["process"]["arguments"].append(advisories.NO_OAUTH_URLS)
     said["versions"] = {"kafka": "3.9.2"}
     broker, worker = (
         known_faults.judge(declared(unit=unit, identities={}), said)
         for unit in ("kafka", "kafka-connect")
     )
     assert broker.wrong
-    assert (worker.wrong, str(worker.seen)) == ([], f"connect 3.9.2; list of {faults.DATE}")
+    assert (worker.wrong, str(worker.seen)) == ([], f"connect 3.9.2; list of {advisories.DATE}")
 
 
 @pytest.mark.parametrize(
     ("version", "arguments", "cves"),
     [
-        ("3.9.0", [faults.NO_OAUTH_URLS], {"CVE-2025-27817", "CVE-2025-27818", "CVE-2026-35554"}),
-        ("3.9.1", [faults.NO_OAUTH_URLS], {"CVE-2026-35554"}),
+        (
+            "3.9.0",
+            [advisories.NO_OAUTH_URLS],
+            {"CVE-2025-27817", "CVE-2025-27818", "CVE-2026-35554"},
+        ),
+        ("3.9.1", [advisories.NO_OAUTH_URLS], {"CVE-2026-35554"}),
         # The override policy alone does not bind the clients that a connector creates.
         ("3.9.2", [], {"CVE-2025-27817"}),
-        ("3.9.2", [faults.NO_OAUTH_URLS], set()),
+        ("3.9.2", [advisories.NO_OAUTH_URLS], set()),
         ("4.4.0", [], set()),
     ],
 )
 def test_the_cves_of_a_worker(version, arguments, cves):
-    lines = faults.opened("connect", version, arguments)
+    lines = advisories.opened("connect", version, arguments)
     assert {re.search(r"CVE-[\d-]+", line)[0] for line in lines} == cves
 
 

@@ -6,10 +6,10 @@ import pytest
 
 from strongbox.declared.cluster import ROLES, Declared, _accepted, load
 from strongbox.engine.probes import Untold
-from strongbox.roles.common.redacted_log import Log4j2, RedactedLog
 from strongbox.roles.evidence import broker_checks
 from strongbox.roles.evidence.settings import EvidenceSettings
 from strongbox.roles.volumes.boot.files import MODULES
+from strongbox.services.log4j import Log4j2, RedactedLog
 from strongbox.site import evidence
 
 UNIT = """\

@@ -12,12 +12,12 @@ import pytest
 from strongbox.compliance.checks import Judgement, Observed, RoleClaim
 from strongbox.declared.cluster import ROLES, Declared, load
 from strongbox.engine import fact_cache
-from strongbox.roles.common import faults
 from strongbox.roles.evidence import judge, proof, requirements, switches
 from strongbox.roles.evidence.model import Answer, Check, Looked, Outcome
 from strongbox.roles.evidence.report import Report
 from strongbox.roles.tls import leaf
 from strongbox.roles.tls.stores import pem_keystore
+from strongbox.services import advisories
 from strongbox.site import evidence
 from strongbox.site.hosts import PARTS
 from tests import signing_ca
@@ -264,7 +264,7 @@ def test_a_finding_is_reported_beside_the_setting_that_weakens_its_check(tmp_pat
 
 def test_a_worker_as_declared_has_no_unmitigated_cve(tmp_path):
     worker = hosts(tmp_path, ("controllers", "brokers", "connect"))["connect1"]
-    assert faults.opened("connect", "3.9.2", worker.command) == []
+    assert advisories.opened("connect", "3.9.2", worker.command) == []
 
 
 def test_the_roots_of_an_external_ca_are_those_of_the_client_listeners(tmp_path):

@@ -23,7 +23,6 @@ from hypothesis import strategies as st
 from strongbox.engine.settings import CommonSettings
 from strongbox.protocol import kafka_api
 from strongbox.protocol.kafka_api import Metadata, PartitionState
-from strongbox.roles.common.kafka_node import Quorum
 from strongbox.roles.kafka import ask_brokers
 from strongbox.roles.kafka.commands import ask_command
 from strongbox.roles.kafka.layout import Stores
@@ -37,6 +36,7 @@ from strongbox.roles.tls.stores import (
     pkcs12_keystore,
     pkcs12_truststore,
 )
+from strongbox.services.kafka_node import Quorum
 from tests.examples import examples
 from tests.speed import HANGS_S, nobody
 from tests.unit.test_common_frames import ACTIVE, cluster_answer, log_dirs_answer, min_isr_answer

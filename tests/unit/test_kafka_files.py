@@ -11,7 +11,6 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from strongbox.engine.settings import CommonSettings, SettingsError
-from strongbox.roles.common.kafka_node import Ensemble, Quorum
 from strongbox.roles.kafka import files
 from strongbox.roles.kafka.commands import ready_command
 from strongbox.roles.kafka.files import started_with, wanted
@@ -19,6 +18,7 @@ from strongbox.roles.kafka.layout import CHROOT, BrokerHost, Layout, Stores
 from strongbox.roles.kafka.settings import KafkaSettings
 from strongbox.roles.kafka.tools import TOOLS
 from strongbox.roles.tls.stores import StoreType, paths
+from strongbox.services.kafka_node import Ensemble, Quorum
 from tests import signing_ca
 from tests.unit import host_files
 from tests.unit.host_files import LOG, written

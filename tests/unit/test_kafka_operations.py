@@ -21,15 +21,15 @@ from pyinfra.context import ctx_config, ctx_host, ctx_inventory, ctx_state
 
 from strongbox.engine.fact_cache import forget
 from strongbox.engine.settings import CommonSettings
-from strongbox.roles.common import lifecycle
-from strongbox.roles.common.lifecycle import restart, start, take_over_stores
-from strongbox.roles.common.turns import Server
 from strongbox.roles.kafka import deploy, operations
 from strongbox.roles.kafka.facts import SeenBroker, Told
 from strongbox.roles.kafka.files import started_with
 from strongbox.roles.kafka.layout import BrokerHost
 from strongbox.roles.kafka.operations import KAFKA, changes_refused
 from strongbox.roles.kafka.plan import Partition
+from strongbox.services import lifecycle
+from strongbox.services.lifecycle import restart, start, take_over_stores
+from strongbox.services.restart_order import Server
 from tests.answers import answer
 from tests.unit.test_kafka_files import PEM, host
 from tests.unit.tls_support import canary

@@ -6,7 +6,6 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from strongbox.roles.common.service import Service
 from strongbox.roles.kafka.largest import sizes
 from strongbox.roles.kafka.plan import (
     Partition,
@@ -19,6 +18,7 @@ from strongbox.roles.kafka.plan import (
     lost,
     refusal,
 )
+from strongbox.services.systemd import Service
 
 BROKERS = st.integers(1, 6)
 

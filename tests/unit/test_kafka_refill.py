@@ -7,10 +7,10 @@ import pytest
 from pyinfra.api.exceptions import OperationError
 
 from strongbox.protocol.kafka_api import Metadata, PartitionState
-from strongbox.roles.common.kafka_node import identity
-from strongbox.roles.common.lifecycle import start
 from strongbox.roles.kafka import refill
 from strongbox.roles.kafka.operations import KAFKA
+from strongbox.services.kafka_node import identity
+from strongbox.services.lifecycle import start
 from tests.answers import answer
 from tests.unit import test_kafka_ask_brokers as listeners
 from tests.unit.test_common_frames import cluster_answer, log_dirs_answer

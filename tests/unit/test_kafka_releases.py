@@ -2,8 +2,8 @@
 
 import pytest
 
-from strongbox.roles.common.faults import KNOWN, opened
 from strongbox.roles.kafka.releases import KAFKA_3, KAFKA_4, faults, release_of
+from strongbox.services.advisories import KNOWN, opened
 from strongbox.system.archive import Archive, ArchiveError
 
 URL = "https://mirror.example/kafka"

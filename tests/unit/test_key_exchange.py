@@ -14,13 +14,13 @@ import pytest
 from strongbox.engine.plan import ManagedFile
 from strongbox.engine.settings import SettingsError
 from strongbox.protocol import tls_hello
-from strongbox.roles.common.host import key_exchange as on_host
-from strongbox.roles.common.host.key_exchange import Clients, Process
-from strongbox.roles.common.key_exchange import Peer, problems
 from strongbox.roles.evidence import judge, wire_checks
 from strongbox.roles.evidence.model import Looked, Outcome
 from strongbox.roles.evidence.probes import ask
 from strongbox.roles.tls.check_key_exchange import is_hybrid_only
+from strongbox.services.host import key_exchange as on_host
+from strongbox.services.host.key_exchange import Clients, Process
+from strongbox.services.key_exchange_plan import Peer, problems
 from tests.speed import HANGS_S
 from tests.unit import test_evidence_outcomes, test_evidence_wire
 from tests.unit.test_evidence_wire import LISTENER, answer, outcomes

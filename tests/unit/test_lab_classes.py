@@ -4,7 +4,7 @@ import pytest
 
 from lab import classes
 from lab.state import NSPAWN, UML, Lab, Plan, plan_hosts
-from strongbox.roles.common import jvm
+from strongbox.services import jvm
 
 
 @pytest.fixture

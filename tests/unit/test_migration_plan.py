@@ -6,7 +6,6 @@ from types import SimpleNamespace
 import pytest
 
 from strongbox.engine.host.text_files import properties
-from strongbox.roles.common import lifecycle
 from strongbox.roles.migration import deploy, plan
 from strongbox.roles.migration.plan import (
     PROPERTIES,
@@ -19,6 +18,7 @@ from strongbox.roles.migration.plan import (
     present,
     unproven,
 )
+from strongbox.services import lifecycle
 
 ALL = (1, 2, 3)
 NOTHING = Known(left=False, copied=False, decides=False, brokers=ALL)

@@ -7,8 +7,8 @@ from pathlib import Path
 
 import pytest
 
-from strongbox.roles.common.redacted_log import RedactedLog
 from strongbox.roles.redaction import files
+from strongbox.services.log4j import RedactedLog
 from tests.speed import HANGS_S, until
 
 SCRIPTS = Path(files.__file__).parent / "scripts"

@@ -6,15 +6,15 @@ import gevent
 import pytest
 from pyinfra.api.exceptions import OperationError
 
-from strongbox.roles.common import rounds
-from strongbox.roles.common.batches import Placement
-from strongbox.roles.common.turns import Server
+from strongbox.services import restart_rounds
+from strongbox.services.restart_batches import Placement
+from strongbox.services.restart_order import Server
 
 
 @pytest.fixture
 def batch(monkeypatch):
     made = SimpleNamespace(checked=[], refusal="")
-    monkeypatch.setattr(rounds, "state", SimpleNamespace(is_executing=True))
+    monkeypatch.setattr(restart_rounds, "state", SimpleNamespace(is_executing=True))
     placement = Placement({"a": set(), "b": set()})
 
     def refuses(names):
@@ -22,7 +22,7 @@ def batch(monkeypatch):
         gevent.idle()
         return made.refusal
 
-    made.rounds = rounds.Rounds(map(Server, "ab"), 2, placement, lambda: placement, refuses)
+    made.rounds = restart_rounds.Rounds(map(Server, "ab"), 2, placement, lambda: placement, refuses)
     return made
 
 

@@ -11,12 +11,12 @@ from typing import Any, NamedTuple
 import pytest
 
 from strongbox.engine.plan import ManagedDirectory
-from strongbox.roles.common.java_host import UnitGuard, stores_digest_command
 from strongbox.roles.connect import files as connect_files
 from strongbox.roles.controller import files as controller_files
 from strongbox.roles.kafka import files as kafka_files
 from strongbox.roles.tls.stores import StoreType
 from strongbox.roles.zookeeper import files as zookeeper_files
+from strongbox.services.java_service import UnitGuard, stores_digest_command
 from tests.unit import (
     test_connect_files,
     test_controller_files,

@@ -4,11 +4,11 @@ from itertools import combinations, product
 
 import pytest
 
-from strongbox.roles.common.turns import Server, foretold, next_turn
 from strongbox.roles.ebs import deploy as ebs
 from strongbox.roles.ebs.swap import Step
 from strongbox.roles.evidence import proof
 from strongbox.roles.evidence.proof import Crashing
+from strongbox.services.restart_order import Server, foretold, next_turn
 from tests.unit.test_evidence_checks import declared
 
 NAMES = "abcde"

@@ -7,12 +7,12 @@ from pyinfra import inventory, state
 from pyinfra.api.exceptions import OperationError
 
 from strongbox.engine.fact_cache import forget
-from strongbox.roles.common import lifecycle
-from strongbox.roles.common.lifecycle import take_over_stores
 from strongbox.roles.zookeeper import deploy
 from strongbox.roles.zookeeper.files import started_with
 from strongbox.roles.zookeeper.host.member import SeenMember
 from strongbox.roles.zookeeper.operations import ZOOKEEPER
+from strongbox.services import lifecycle
+from strongbox.services.lifecycle import take_over_stores
 from tests.answers import answer
 from tests.unit.test_kafka_operations import NAMES, Run
 from tests.unit.test_zookeeper_files import COMMON, host

@@ -17,7 +17,7 @@ from strongbox.operator_io.text import decode
 from strongbox.protocol.bootstrap import BROKER_PRINCIPAL
 from strongbox.protocol.kafka_api import Acl
 from strongbox.roles.access.plan import denials, revoked
-from strongbox.roles.common.kafka_node import CONTROLLER_PRINCIPAL
+from strongbox.services.kafka_node import CONTROLLER_PRINCIPAL
 
 FILE = "revoked.txt"
 _HEADER = (

@@ -13,7 +13,7 @@ from strongbox.engine.settings import CLIENT_NAME, Names, RoleSettings, Settings
 from strongbox.protocol.kafka_api import Acl
 from strongbox.roles.access import words
 from strongbox.roles.access.plan import CLUSTER, INTERNAL, PARTS
-from strongbox.roles.common import kafka_configs
+from strongbox.services import kafka_configs
 
 # Names from `strongbox client` and kafka_users, and the principals of operators and hosts.
 _PRINCIPAL = re.compile(

@@ -5,7 +5,7 @@ from __future__ import annotations
 from strongbox.engine.operations import managed_paths
 from strongbox.roles.audit.files import UNIT, AuditHost, wanted
 from strongbox.roles.audit.operations import sender_runs, unused_absent
-from strongbox.roles.common.service import reload_command
+from strongbox.services.systemd import reload_command
 
 
 def install(node: AuditHost) -> None:

@@ -18,9 +18,9 @@ from strongbox.engine.plan import ManagedDirectory, ManagedFile
 from strongbox.engine.settings import SettingsError
 from strongbox.operator_io.secret_source import SecretError, from_file
 from strongbox.roles.audit.settings import AuditSettings
-from strongbox.roles.common.java_host import templates
 from strongbox.roles.tls import stores
 from strongbox.roles.tls.stores import StoreError
+from strongbox.services.java_service import templates
 
 UNIT = "host-audit"
 PROGRAMS = {

@@ -13,7 +13,7 @@ from strongbox.engine.operations import Commands, changing, observed, settled
 from strongbox.engine.plan import Kind, plan_paths
 from strongbox.roles.audit.files import UNIT, AuditHost, unused, wanted
 from strongbox.roles.audit.host.sender import sends
-from strongbox.roles.common.service import BESIDE_S, start_commands
+from strongbox.services.systemd import BESIDE_S, start_commands
 
 
 def question(node: AuditHost) -> Question[bool]:

@@ -2,8 +2,8 @@
 
 from __future__ import annotations
 
-from strongbox.roles.common.lifecycle import OfHost
 from strongbox.roles.connect.operations import CONNECT, Workers
+from strongbox.services.lifecycle import OfHost
 
 configure, use_stores = CONNECT.configure, CONNECT.use_stores
 restart_all, take_over = CONNECT.restart_all, CONNECT.take_over

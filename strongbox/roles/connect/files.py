@@ -7,7 +7,9 @@ from dataclasses import dataclass, field
 from pathlib import Path
 
 from strongbox.engine.plan import ManagedDirectory, ManagedFile
-from strongbox.roles.common.java_host import (
+from strongbox.roles.connect.operators import LIST, Operators
+from strongbox.roles.connect.settings import ConnectSettings
+from strongbox.services.java_service import (
     Folders,
     JavaHost,
     Rendered,
@@ -15,9 +17,7 @@ from strongbox.roles.common.java_host import (
     store_type,
     templates,
 )
-from strongbox.roles.common.kafka_node import PROVIDER, TLS13
-from strongbox.roles.connect.operators import LIST, Operators
-from strongbox.roles.connect.settings import ConnectSettings
+from strongbox.services.kafka_node import PROVIDER, TLS13
 from strongbox.system.archive import SOFTWARE
 
 USER = ConnectSettings.unit

@@ -10,11 +10,11 @@ from pyinfra import inventory
 from strongbox.engine import bundler
 from strongbox.engine.operations import known
 from strongbox.engine.plan import Refusal
-from strongbox.roles.common.jvm import listens_command
-from strongbox.roles.common.lifecycle import Lifecycle
 from strongbox.roles.connect import plan
 from strongbox.roles.connect.facts import SeenWorker, others_question, worker_question
 from strongbox.roles.connect.files import ConnectHost, started_with, wanted
+from strongbox.services.jvm import listens_command
+from strongbox.services.lifecycle import Lifecycle
 
 Workers = Mapping[str, ConnectHost]
 _READY = Path(__file__).parent / "host/ready.py"

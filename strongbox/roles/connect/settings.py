@@ -10,8 +10,8 @@ from pydantic import AfterValidator, BeforeValidator, Field
 from typing_extensions import override
 
 from strongbox.engine.settings import Names, Port, disagreements
-from strongbox.roles.common import jvm, kafka_configs
-from strongbox.roles.common.java_host import ServiceSettings
+from strongbox.services import jvm, kafka_configs
+from strongbox.services.java_service import ServiceSettings
 
 _LEAST_HEAP_MIB = 256
 _ARCHIVE = ("archive", "archive_sha512")

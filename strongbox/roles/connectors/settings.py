@@ -15,8 +15,8 @@ from strongbox.engine.settings import RoleSettings, Settings, client_name
 from strongbox.operator_io import secret_source
 from strongbox.operator_io.secret_source import Secret, SecretError, command_words
 from strongbox.operator_io.text import decode, trim
-from strongbox.roles.common import kafka_configs
 from strongbox.roles.connectors.plaintext import embeds_secret, is_secret
+from strongbox.services import kafka_configs
 from strongbox.system.archive import check_digest, check_source
 
 # The client properties that a connector may override; the same list as in OwnIdentity.java.

@@ -11,8 +11,6 @@ from pyinfra.api.exceptions import OperationError
 from strongbox.compat.arguments import formerly
 from strongbox.engine.operations import Commands, barrier, in_run
 from strongbox.engine.plan import Refusal
-from strongbox.roles.common.kafka_node import Quorum
-from strongbox.roles.common.lifecycle import OfHost
 from strongbox.roles.controller import plan
 from strongbox.roles.controller.facts import SeenController
 from strongbox.roles.controller.operations import (
@@ -29,6 +27,8 @@ from strongbox.roles.controller.operations import (
     votes,
     votes_taken,
 )
+from strongbox.services.kafka_node import Quorum
+from strongbox.services.lifecycle import OfHost
 
 configure, use_stores = CONTROLLER.configure, CONTROLLER.use_stores
 restart_all, take_over = CONTROLLER.restart_all, CONTROLLER.take_over

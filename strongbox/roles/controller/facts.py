@@ -4,10 +4,10 @@ from __future__ import annotations
 
 from strongbox.engine.fact_cache import Question, question
 from strongbox.protocol.kafka_api import SeenQuorum
-from strongbox.roles.common.kafka_node import Quorum
 from strongbox.roles.controller.files import ControllerHost
 from strongbox.roles.controller.host.controller import SeenController as SeenController
 from strongbox.roles.controller.host.controller import active_quorum, controller
+from strongbox.services.kafka_node import Quorum
 
 
 def controller_question(node: ControllerHost) -> Question[SeenController]:

@@ -7,8 +7,9 @@ from dataclasses import dataclass
 from pathlib import Path
 
 from strongbox.engine.plan import ManagedDirectory, ManagedFile
-from strongbox.roles.common.java_host import Folders, JavaHost, Rendered, store_type, templates
-from strongbox.roles.common.kafka_node import (
+from strongbox.roles.controller.settings import ControllerSettings
+from strongbox.services.java_service import Folders, JavaHost, Rendered, store_type, templates
+from strongbox.services.kafka_node import (
     BROKER_PRINCIPAL,
     CONTROLLER_PRINCIPAL,
     PROVIDER,
@@ -17,7 +18,6 @@ from strongbox.roles.common.kafka_node import (
     Quorum,
     rule,
 )
-from strongbox.roles.controller.settings import ControllerSettings
 
 USER = ControllerSettings.unit
 # The name of the host's only store; its files are `<tls>/controller.pem` and so on.

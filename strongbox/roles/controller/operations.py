@@ -13,12 +13,12 @@ from pyinfra.api.operation import operation
 from strongbox.engine.operations import Commands, changing
 from strongbox.engine.plan import Refusal
 from strongbox.protocol.kafka_api import MIN_ISR, SeenQuorum
-from strongbox.roles.common.jvm import listens_command
-from strongbox.roles.common.kafka_node import Quorum
-from strongbox.roles.common.lifecycle import Lifecycle, patiently
 from strongbox.roles.controller import plan
 from strongbox.roles.controller.facts import SeenController, controller_question, quorum_question
 from strongbox.roles.controller.files import ControllerHost, started_with, wanted
+from strongbox.services.jvm import listens_command
+from strongbox.services.kafka_node import Quorum
+from strongbox.services.lifecycle import Lifecycle, patiently
 
 Controllers = Mapping[str, ControllerHost]
 

@@ -8,8 +8,8 @@ from enum import Enum
 
 from strongbox.engine.plan import Refusal, majority
 from strongbox.protocol.kafka_api import FORGETS, SeenQuorum
-from strongbox.roles.common.kafka_configs import RELEASES
-from strongbox.roles.common.service import Service
+from strongbox.services.kafka_configs import RELEASES
+from strongbox.services.systemd import Service
 
 
 class Reason(Enum):

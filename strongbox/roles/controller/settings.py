@@ -10,10 +10,10 @@ from pydantic import AfterValidator, Field, PrivateAttr
 from typing_extensions import override
 
 from strongbox.engine.settings import Port, disagreements, duplicates
-from strongbox.roles.common import jvm
-from strongbox.roles.common.java_host import ServiceSettings
-from strongbox.roles.common.kafka_node import CONTROLLER
-from strongbox.roles.common.key_exchange import KeyExchange
+from strongbox.services import jvm
+from strongbox.services.java_service import ServiceSettings
+from strongbox.services.kafka_node import CONTROLLER
+from strongbox.services.key_exchange_plan import KeyExchange
 
 _LEAST_HEAP_MIB = 128
 _ARCHIVE = ("archive", "archive_sha512")

@@ -8,8 +8,6 @@ from pyinfra import host
 from pyinfra.api.exceptions import OperationError
 
 from strongbox.engine.operations import barrier, in_run, once
-from strongbox.roles.common.lifecycle import turn_by_turn
-from strongbox.roles.common.turns import Server, foretold
 from strongbox.roles.ebs import work
 from strongbox.roles.ebs.operations import (
     Hosts,
@@ -26,6 +24,8 @@ from strongbox.roles.ebs.operations import (
 )
 from strongbox.roles.ebs.plan import EbsRefusal, declared_device_problem, each, plan_volume
 from strongbox.roles.ebs.swap import Step, next_step
+from strongbox.services.lifecycle import turn_by_turn
+from strongbox.services.restart_order import Server, foretold
 
 
 def provision(hosts: Hosts) -> None:

@@ -7,9 +7,9 @@ from collections.abc import Mapping, Sequence
 from typing import Any
 
 from strongbox.compliance.checks import Observed
-from strongbox.roles.common import faults
 from strongbox.roles.evidence.checking import Seen, check, read, several
 from strongbox.roles.evidence.model import CouldNotLook, Expected, Judgement
+from strongbox.services import advisories
 
 # The key under which a process records, at startup, that it passed the log redaction test.
 _REDACTION = "redaction"
@@ -71,17 +71,21 @@ def known_faults(declared: Expected, seen: Seen) -> Judgement:
     in_use, off = {}, []
     if declared.unit != "zookeeper":
         software = "connect" if declared.unit == "kafka-connect" else "kafka"
-        in_use[software] = versions.get("kafka", faults.VENDORS)
+        in_use[software] = versions.get("kafka", advisories.VENDORS)
         if "kafka" not in versions:
             off = ["kafka_archive is not an Apache release, so its CVEs are not known"]
     if "zookeeper" in declared.identities:
         if "zookeeper" not in versions:
             raise _no_zookeeper_jar(declared)
         in_use["zookeeper"] = versions["zookeeper"]
-    findings = [line for item in in_use.items() for line in faults.opened(*item, arguments)]
+    findings = [line for item in in_use.items() for line in advisories.opened(*item, arguments)]
     running = ", ".join(map(" ".join, in_use.items()))
-    running += f" (Kafka's version is unknown, and assumed to be {faults.VENDORS})" if off else ""
-    return Judgement(findings, Observed(len(in_use), f"{running}; list of {faults.DATE}"), off=off)
+    running += (
+        f" (Kafka's version is unknown, and assumed to be {advisories.VENDORS})" if off else ""
+    )
+    return Judgement(
+        findings, Observed(len(in_use), f"{running}; list of {advisories.DATE}"), off=off
+    )
 
 
 @check(

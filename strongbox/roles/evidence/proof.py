@@ -25,10 +25,10 @@ from pyinfra.api.exceptions import PyinfraError
 from strongbox.compliance.checks import Observed
 from strongbox.engine.operations import Unanswered, run_hidden
 from strongbox.engine.session import options
-from strongbox.roles.common.service import UPTIME
-from strongbox.roles.common.turns import Server, foretold
 from strongbox.roles.evidence import judge
 from strongbox.roles.evidence.model import Answer, Check, CouldNotLook, Expected, Judgement, Outcome
+from strongbox.services.restart_order import Server, foretold
+from strongbox.services.systemd import UPTIME
 
 _MESSAGES = 200
 _LISTEN_S, _READ_S = 1800, 300  # timeouts; a slow host needs a long time to start Java

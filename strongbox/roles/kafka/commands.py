@@ -7,10 +7,10 @@ from collections.abc import Sequence
 from pathlib import Path
 
 from strongbox.engine import bundler
-from strongbox.roles.common.java_host import Store
-from strongbox.roles.common.jvm import listens_command
-from strongbox.roles.common.kafka_node import identity
 from strongbox.roles.kafka.layout import BrokerHost
+from strongbox.services.java_service import Store
+from strongbox.services.jvm import listens_command
+from strongbox.services.kafka_node import identity
 
 _ANSWER_S, _ASK_S = 5, 120
 _LOGINS_S = 900  # a hundred logins take only seconds

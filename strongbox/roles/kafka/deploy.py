@@ -12,7 +12,6 @@ from strongbox.compat.arguments import formerly
 from strongbox.engine.fact_cache import recall
 from strongbox.engine.operations import in_run, known, once
 from strongbox.operator_io.text import few
-from strongbox.roles.common.lifecycle import OfHost
 from strongbox.roles.kafka import plan, trial
 from strongbox.roles.kafka.facts import SeenBroker
 from strongbox.roles.kafka.layout import BrokerHost
@@ -26,6 +25,7 @@ from strongbox.roles.kafka.operations import (
     planned_refusals,
     set_users,
 )
+from strongbox.services.lifecycle import OfHost
 
 restart_all, have_data = KAFKA.restart_all, KAFKA.have_data
 take_over, use_stores = KAFKA.take_over, KAFKA.use_stores

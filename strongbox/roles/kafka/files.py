@@ -7,8 +7,14 @@ from pathlib import Path
 from typing import Any
 
 from strongbox.engine.plan import ManagedDirectory, ManagedFile
-from strongbox.roles.common.java_host import Rendered, store_type, templates
-from strongbox.roles.common.kafka_node import (
+from strongbox.roles.kafka import applications
+from strongbox.roles.kafka.layout import CLI, BrokerHost, directories
+from strongbox.roles.kafka.provider import MECHANISM
+from strongbox.roles.kafka.settings import Entrance
+from strongbox.roles.kafka.users import MECHANISMS
+from strongbox.roles.tls.application_proof import list_lines
+from strongbox.services.java_service import Rendered, store_type, templates
+from strongbox.services.kafka_node import (
     BROKER_PRINCIPAL,
     CONTROLLER_PRINCIPAL,
     PROVIDER,
@@ -16,12 +22,6 @@ from strongbox.roles.common.kafka_node import (
     reference,
     rule,
 )
-from strongbox.roles.kafka import applications
-from strongbox.roles.kafka.layout import CLI, BrokerHost, directories
-from strongbox.roles.kafka.provider import MECHANISM
-from strongbox.roles.kafka.settings import Entrance
-from strongbox.roles.kafka.users import MECHANISMS
-from strongbox.roles.tls.application_proof import list_lines
 from strongbox.system.distros import System
 
 _SCRAM = "org.apache.kafka.common.security.scram.ScramLoginModule required;"

@@ -9,7 +9,7 @@ from pydantic import AfterValidator, Field, PrivateAttr, model_validator
 
 from strongbox.engine.plan import Takeover
 from strongbox.engine.settings import Port, Settings
-from strongbox.roles.common.kafka_node import CONTROLLER
+from strongbox.services.kafka_node import CONTROLLER
 
 _SERVER = r"(\d+@)?(\[[0-9a-fA-F:.]+\]|[\w.-]+):\d{1,5}"
 

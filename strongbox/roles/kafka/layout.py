@@ -8,11 +8,11 @@ from dataclasses import dataclass, field
 from cryptography import x509
 
 from strongbox.engine.plan import ManagedDirectory
-from strongbox.roles.common.java_host import Folders, JavaHost, Store
-from strongbox.roles.common.kafka_node import Ensemble, Quorum
 from strongbox.roles.kafka.releases import KAFKA_3, Release
 from strongbox.roles.kafka.settings import KafkaSettings
 from strongbox.roles.kafka.tools import OF_CONTROLLERS, Tool
+from strongbox.services.java_service import Folders, JavaHost, Store
+from strongbox.services.kafka_node import Ensemble, Quorum
 
 USER = "kafka"
 UNIT = "/etc/systemd/system/kafka.service"

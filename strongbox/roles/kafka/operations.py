@@ -19,9 +19,6 @@ from strongbox.engine.operations import Commands, Unanswered, ask_program, chang
 from strongbox.engine.wait_status import WaitCommand
 from strongbox.operator_io.secret_source import SecretError
 from strongbox.operator_io.text import few
-from strongbox.roles.common.batches import Placement
-from strongbox.roles.common.lifecycle import Batching, Lifecycle
-from strongbox.roles.common.service import UPTIME
 from strongbox.roles.kafka import placement, plan, users
 from strongbox.roles.kafka.commands import ask_command, question, ready_command, users_command
 from strongbox.roles.kafka.facts import (
@@ -33,6 +30,9 @@ from strongbox.roles.kafka.facts import (
 )
 from strongbox.roles.kafka.files import started_with, wanted
 from strongbox.roles.kafka.layout import BrokerHost
+from strongbox.services.lifecycle import Batching, Lifecycle
+from strongbox.services.restart_batches import Placement
+from strongbox.services.systemd import UPTIME
 
 Brokers = Mapping[str, BrokerHost]
 _REFILL, _REFILL_S = Path(__file__).with_name("refill.py"), 120

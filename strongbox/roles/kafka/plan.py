@@ -7,7 +7,7 @@ from dataclasses import dataclass
 from enum import Enum
 
 from strongbox.operator_io.text import few
-from strongbox.roles.common.service import Service
+from strongbox.services.systemd import Service
 
 _SHOWN = 10
 

@@ -7,9 +7,9 @@ from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field
 from typing import Literal
 
-from strongbox.roles.common import kafka_configs
-from strongbox.roles.common.faults import opened
 from strongbox.roles.kafka.tools import TOOLS, TOOLS_4, Tool
+from strongbox.services import kafka_configs
+from strongbox.services.advisories import opened
 from strongbox.system.archive import Archive, ArchiveError
 
 

@@ -21,16 +21,16 @@ from strongbox.engine.settings import (
     duplicates,
 )
 from strongbox.operator_io.text import few
-from strongbox.roles.common import jvm, kafka_configs
-from strongbox.roles.common.java_host import ServiceSettings
-from strongbox.roles.common.kafka_node import ADMIN_PRINCIPAL, BROKER_PRINCIPAL
-from strongbox.roles.common.key_exchange import KeyExchange
 from strongbox.roles.kafka.applications import Application, Applications
 from strongbox.roles.kafka.joined import Joined
 from strongbox.roles.kafka.provider import Domains, Provider
 from strongbox.roles.kafka.rack_settings import check_rack, missing_racks
 from strongbox.roles.kafka.users import User, check_names
 from strongbox.roles.tls import application_proof
+from strongbox.services import jvm, kafka_configs
+from strongbox.services.java_service import ServiceSettings
+from strongbox.services.kafka_node import ADMIN_PRINCIPAL, BROKER_PRINCIPAL
+from strongbox.services.key_exchange_plan import KeyExchange
 
 PROTOCOLS = ("TLSv1.3", "TLSv1.2")
 

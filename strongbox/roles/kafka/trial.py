@@ -10,9 +10,9 @@ from typing_extensions import override
 
 from strongbox.engine.fact_cache import Question
 from strongbox.engine.facts import END, Fact
-from strongbox.roles.common.kafka_node import PROVIDER
 from strongbox.roles.kafka.files import properties
 from strongbox.roles.kafka.layout import USER, BrokerHost
+from strongbox.services.kafka_node import PROVIDER
 
 _NOISE = re.compile(r"\[|log4j:|SLF4J|\s+at |\s*\.\.\. \d+ more|$")
 _EXCEPTION = re.compile(r'^(Exception in thread "main" |Caused by: )?([\w.$]+(Exception|Error): )?')

@@ -5,7 +5,6 @@ disabled.
 from __future__ import annotations
 
 from strongbox.engine.operations import installed_archive, managed_paths
-from strongbox.roles.common.service import reload_command
 from strongbox.roles.metrics.files import UNIT, MetricsHost, folders, wanted
 from strongbox.roles.metrics.operations import (
     exporter_absent,
@@ -13,6 +12,7 @@ from strongbox.roles.metrics.operations import (
     exporter_runs,
     refuse_taken_port,
 )
+from strongbox.services.systemd import reload_command
 
 
 def install(node: MetricsHost | None, root: str) -> None:

@@ -9,8 +9,8 @@ from dataclasses import dataclass
 from pathlib import Path
 
 from strongbox.engine.plan import ManagedDirectory, ManagedFile
-from strongbox.roles.common.java_host import templates
 from strongbox.roles.metrics.settings import MetricsSettings
+from strongbox.services.java_service import templates
 from strongbox.system.archive import Archive, resolve
 from strongbox.system.distros import Need
 

@@ -21,9 +21,9 @@ from strongbox.engine.operations import (
     settled,
 )
 from strongbox.engine.plan import Kind
-from strongbox.roles.common.service import BESIDE_S, start_commands
 from strongbox.roles.metrics.files import PACKAGES, PATHS, PLAINTEXT_UNIT, UNIT, MetricsHost
 from strongbox.roles.metrics.host.exporter import Exporter, exporter
+from strongbox.services.systemd import BESIDE_S, start_commands
 
 _LISTENS = "grep -qsi ':{port:04X} 0*:0000 0A ' /proc/net/tcp /proc/net/tcp6"
 

@@ -9,8 +9,8 @@ from typing import Any
 
 import yaml
 
-from strongbox.roles.common.java_host import templates
 from strongbox.roles.tls.leaf import EXPORTER_NAME
+from strongbox.services.java_service import templates
 
 _HERE = Path(__file__).parent / "templates"
 _WIDTH, _HEIGHT = 8, 7  # of a panel, on Grafana's 24 columns

@@ -7,12 +7,12 @@ from collections.abc import Callable
 from pyinfra import host, logger
 
 from strongbox.engine.operations import Commands, barrier
-from strongbox.roles.common import lifecycle
-from strongbox.roles.common.kafka_node import Ensemble
 from strongbox.roles.migration.facts import EnsembleState
 from strongbox.roles.migration.operations import copied_anew, left_to_brokers, proven, told
 from strongbox.roles.migration.plan import Phase, Standing, goal, status, unproven
 from strongbox.roles.migration.settings import MigrateSettings
+from strongbox.services import lifecycle
+from strongbox.services.kafka_node import Ensemble
 
 
 def next_phase(standing: Callable[[], Standing], settings: MigrateSettings) -> Phase:

@@ -13,10 +13,10 @@ from pyinfra.api.operation import operation
 
 from strongbox.engine.operations import Commands, changing, known, refuse
 from strongbox.engine.wait_status import waiting_for
-from strongbox.roles.common.kafka_node import Ensemble
-from strongbox.roles.common.lifecycle import complete
 from strongbox.roles.migration.facts import EnsembleState
 from strongbox.roles.migration.plan import Known, Standing, unproven
+from strongbox.services.kafka_node import Ensemble
+from strongbox.services.lifecycle import complete
 
 
 def told(seen: Known | str | None) -> Known:

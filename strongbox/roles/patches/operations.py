@@ -28,8 +28,8 @@ from strongbox.engine.operations import (
     system,
 )
 from strongbox.operator_io.text import few
-from strongbox.roles.common.rounds import Rounds
 from strongbox.roles.patches.facts import Updates, UpdatesState
+from strongbox.services.restart_rounds import Rounds
 
 _BOOTS_S, _AGAIN_S = 1800.0, 3.0  # large machines test their memory before they boot
 

@@ -18,9 +18,9 @@ from pathlib import Path
 from typing import Literal
 
 from strongbox.roles import common
-from strongbox.roles.common.redacted_log import Log4j2, RedactedLog
 from strongbox.roles.redaction.rules import Rule, marked
 from strongbox.roles.redaction.settings import RedactionSettings
+from strongbox.services.log4j import Log4j2, RedactedLog
 
 BASE = "/opt/strongbox/classes"
 # The most verbose level at which each of these loggers and its children may write, even if it is

@@ -10,8 +10,8 @@ import socket
 import ssl
 
 from strongbox.protocol.tls_hello import ALL_GROUPS, CLASSICAL_GROUPS, HYBRID_GROUPS, selected_group
-from strongbox.roles.common.host.key_exchange import program_offers_hybrid
 from strongbox.roles.tls.tokens import Problem
+from strongbox.services.host.key_exchange import program_offers_hybrid
 
 _HELLO_S = 5
 _HYBRID_ONLY = "accepts only hybrid key exchange (X25519MLKEM768)"

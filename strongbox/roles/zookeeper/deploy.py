@@ -8,7 +8,6 @@ from pyinfra.api.exceptions import OperationError
 
 from strongbox.engine.operations import in_run, once
 from strongbox.engine.plan import Refusal
-from strongbox.roles.common.lifecycle import Differs, OfHost, patiently
 from strongbox.roles.zookeeper import members, plan
 from strongbox.roles.zookeeper.facts import SeenMember
 from strongbox.roles.zookeeper.operations import (
@@ -17,6 +16,7 @@ from strongbox.roles.zookeeper.operations import (
     refused,
     states_of,
 )
+from strongbox.services.lifecycle import Differs, OfHost, patiently
 
 configure, restart_all = ZOOKEEPER.configure, ZOOKEEPER.restart_all
 take_over, use_stores = ZOOKEEPER.take_over, ZOOKEEPER.use_stores

@@ -10,7 +10,8 @@ from dataclasses import dataclass
 from pathlib import Path
 
 from strongbox.engine.plan import ManagedDirectory, ManagedFile
-from strongbox.roles.common.java_host import (
+from strongbox.roles.zookeeper.settings import ZookeeperSettings
+from strongbox.services.java_service import (
     Folders,
     JavaHost,
     Rendered,
@@ -18,8 +19,7 @@ from strongbox.roles.common.java_host import (
     store_type,
     templates,
 )
-from strongbox.roles.common.jvm import listens_command
-from strongbox.roles.zookeeper.settings import ZookeeperSettings
+from strongbox.services.jvm import listens_command
 
 USER = "zookeeper"
 UNIT = "/etc/systemd/system/zookeeper.service"

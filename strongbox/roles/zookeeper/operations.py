@@ -5,10 +5,10 @@ from __future__ import annotations
 from collections.abc import Iterable, Mapping
 from dataclasses import replace
 
-from strongbox.roles.common.lifecycle import Lifecycle
 from strongbox.roles.zookeeper import plan
 from strongbox.roles.zookeeper.facts import SeenMember, member_question
 from strongbox.roles.zookeeper.files import ZookeeperHost, ready_command, started_with, wanted
+from strongbox.services.lifecycle import Lifecycle
 
 Ensemble = Mapping[str, ZookeeperHost]
 

@@ -8,8 +8,8 @@ from typing import Annotated, ClassVar, Self
 from pydantic import AfterValidator, Field, model_validator
 
 from strongbox.engine.settings import WEAKER, Port, disagreements, duplicates
-from strongbox.roles.common import jvm
-from strongbox.roles.common.java_host import ServiceSettings
+from strongbox.services import jvm
+from strongbox.services.java_service import ServiceSettings
 
 _LEAST_HEAP_MIB = 128
 # The fewest snapshots that ZooKeeper itself keeps; it corrects smaller numbers with a warning.

@@ -13,9 +13,9 @@ from pathlib import Path
 
 from strongbox.engine.host.paths import digest
 from strongbox.engine.host.text_files import properties
-from strongbox.roles.common.host.service import started_with, unit_state
+from strongbox.services.host.service_state import started_with, unit_state
 
-# What a unit hashes when it starts: see `roles.common.java_host.Rendered.service`.
+# What a unit hashes when it starts: see `services.java_service.Rendered.service`.
 _HASHED = re.compile(r"echo (unit [0-9a-f]{64}); sha256sum ([^;]+);")
 
 

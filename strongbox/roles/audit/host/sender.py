@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from pathlib import Path
 
-from strongbox.roles.common.host.service import is_older, unit_state
+from strongbox.services.host.service_state import is_older, unit_state
 
 
 def sends(unit: str, files: list[str]) -> bool:

@@ -5,8 +5,8 @@ from __future__ import annotations
 from dataclasses import dataclass
 from pathlib import Path
 
-from strongbox.roles.common.host.service import Service, service
 from strongbox.roles.connect.host.caller import Caller, message_in
+from strongbox.services.host.service_state import Service, service
 
 _ANSWERS_S = 10
 _OK, _FORBIDDEN = 200, 403

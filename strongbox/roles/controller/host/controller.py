@@ -9,8 +9,8 @@ from typing import Any
 
 from strongbox.engine.host.commands import lines, within
 from strongbox.protocol.kafka_api import SeenQuorum
-from strongbox.roles.common.ask_quorum import look
-from strongbox.roles.common.host.service import Service, service
+from strongbox.services.host.quorum_admin import look
+from strongbox.services.host.service_state import Service, service
 
 _LOOKS_S = 120
 _NOTHING: dict[str, Any] = {"answers": False, "quorum": None}

@@ -32,7 +32,7 @@ from strongbox.protocol.zookeeper_api import (
     node_acl,
     node_children,
 )
-from strongbox.roles.common.host.service import (
+from strongbox.services.host.service_state import (
     RENEWED,
     said_by,
     started_with,

@@ -9,7 +9,7 @@ from pathlib import Path
 
 from strongbox.engine.host.commands import lines
 from strongbox.protocol.connection import context, conversation
-from strongbox.roles.common.host.service import Service, service, unit_state
+from strongbox.services.host.service_state import Service, service, unit_state
 
 _ANSWERS_S = 5.0
 

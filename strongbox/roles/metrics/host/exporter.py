@@ -6,7 +6,7 @@ from dataclasses import dataclass
 from pathlib import Path
 
 from strongbox.engine.host.commands import lines, listens
-from strongbox.roles.common.host.service import is_older, unit_state
+from strongbox.services.host.service_state import is_older, unit_state
 
 
 @dataclass(frozen=True)

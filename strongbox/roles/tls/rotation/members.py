@@ -8,7 +8,6 @@ from dataclasses import dataclass, replace
 
 from cryptography import x509
 
-from strongbox.roles.common.service import Service
 from strongbox.roles.tls import authority, identities
 from strongbox.roles.tls.authority import Authorities, Authority, Stage
 from strongbox.roles.tls.certificates import HostCertificates
@@ -18,6 +17,7 @@ from strongbox.roles.tls.leaf import AuthorityName, sender
 from strongbox.roles.tls.reading import now
 from strongbox.roles.tls.rotation.plan import ELSEWHERE, SIEM, Member, Place, Succession
 from strongbox.roles.tls.rotation.settings import Rotate, RotateSettings
+from strongbox.services.systemd import Service
 
 
 @dataclass(frozen=True)

@@ -12,7 +12,6 @@ from pyinfra.api.exceptions import OperationError
 from pyinfra.api.operation import operation
 
 from strongbox.engine.operations import Commands
-from strongbox.roles.common.service import Service
 from strongbox.roles.tls import manifest, new_authority
 from strongbox.roles.tls.authority import Authorities, Authority, Stage
 from strongbox.roles.tls.certificates import HostCertificates
@@ -25,6 +24,7 @@ from strongbox.roles.tls.reading import now
 from strongbox.roles.tls.rotation.members import successions
 from strongbox.roles.tls.rotation.plan import SIEM, Succession
 from strongbox.roles.tls.settings import TlsSettings
+from strongbox.services.systemd import Service
 
 Hosts = Mapping[str, HostCertificates]
 # Reads the current CAs, and the records of the clients to which they issued certificates.

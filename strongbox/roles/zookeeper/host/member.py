@@ -11,7 +11,7 @@ from typing import NamedTuple
 
 from strongbox.engine.host.commands import lines
 from strongbox.protocol.connection import context, trust
-from strongbox.roles.common.host.service import Service, service
+from strongbox.services.host.service_state import Service, service
 
 # A healthy server answers well within this time.
 _ANSWERS_S = 5.0

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import shutil
 
-from strongbox.roles.common.host.key_exchange import process
+from strongbox.services.host.key_exchange import process
 
 
 def is_missing_for_restart(unit: str, java: str, runtime: str = "/run") -> bool:

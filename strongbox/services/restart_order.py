@@ -26,7 +26,7 @@ from dataclasses import dataclass, replace
 from itertools import groupby
 from typing import Generic, TypeVar
 
-from strongbox.roles.common.batches import Placement, divide
+from strongbox.services.restart_batches import Placement, divide
 
 #: A host's name, or a host's name with a part of it, such as a disk, that has its own turn.
 Name = TypeVar("Name", str, tuple[str, str])

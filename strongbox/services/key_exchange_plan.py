@@ -17,7 +17,7 @@ from collections.abc import Collection, Iterable, Iterator, Mapping
 from dataclasses import dataclass, field
 from typing import Literal
 
-from strongbox.roles.common.host.key_exchange import Clients, Process
+from strongbox.services.host.key_exchange import Clients, Process
 from strongbox.system.distros import HYBRID_JAVA
 
 KeyExchange = Literal["any", "hybrid"]

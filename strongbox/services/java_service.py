@@ -18,10 +18,10 @@ from pydantic import AfterValidator, Field
 
 from strongbox.engine.plan import ManagedDirectory, ManagedFile
 from strongbox.engine.settings import CommonSettings, RoleSettings
-from strongbox.roles.common import jvm
-from strongbox.roles.common.host.service import RENEWED as RENEWED
-from strongbox.roles.common.host.service import STORES as STORES
-from strongbox.roles.common.redacted_log import RedactedLog
+from strongbox.services import jvm
+from strongbox.services.host.service_state import RENEWED as RENEWED
+from strongbox.services.host.service_state import STORES as STORES
+from strongbox.services.log4j import RedactedLog
 from strongbox.system.archive import check_digest, check_source
 
 

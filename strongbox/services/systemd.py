@@ -8,9 +8,9 @@ from pyinfra.api.command import StringCommand
 
 from strongbox.engine.operations import Commands
 from strongbox.engine.wait_status import WaitCommand
-from strongbox.roles.common.host.service import RENEWED, STORES
-from strongbox.roles.common.host.service import Service as Service  # re-exported
-from strongbox.roles.common.java_host import unmounted
+from strongbox.services.host.service_state import RENEWED, STORES
+from strongbox.services.host.service_state import Service as Service  # re-exported
+from strongbox.services.java_service import unmounted
 
 #: Shell for the seconds since boot, a clock that cannot be set.
 UPTIME = "$(cut -d . -f 1 /proc/uptime)"

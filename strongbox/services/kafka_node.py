@@ -13,7 +13,7 @@ from typing import Any
 
 from strongbox.engine import bundler
 from strongbox.protocol.bootstrap import BROKER_PRINCIPAL as BROKER_PRINCIPAL
-from strongbox.roles.common.java_host import JavaHost, Store, unmounted
+from strongbox.services.java_service import JavaHost, Store, unmounted
 
 PROVIDER = "org.apache.kafka.common.config.provider.DirectoryConfigProvider"
 TLS13 = ("TLS_AES_256_GCM_SHA384", "TLS_AES_128_GCM_SHA256")
@@ -24,7 +24,9 @@ ADMIN_PRINCIPAL = "admin@operators"
 # through, so no name can hold a second RDN or the '@' of a super user.
 _NAME = "[A-Za-z0-9._-]+"
 
-_ASK, _ASK_ZOOKEEPER = (Path(__file__).parent / f"ask_{of}.py" for of in ("quorum", "zookeeper"))
+_ASK, _ASK_ZOOKEEPER = (
+    Path(__file__).parent / f"host/{of}_admin.py" for of in ("quorum", "zookeeper")
+)
 _ASK_S, _FORMAT_S = 120, 300
 
 
@@ -71,7 +73,7 @@ class Ensemble:
         return ",".join(sorted(self.servers)) + self.chroot
 
     def ask_command(self, step: str) -> str:
-        """Return the shell command, for root, that runs a step of `roles/common/ask_zookeeper.py`.
+        """Return the shell command, for root, that runs a step of `services/host/zookeeper_admin.py`.
 
         It ends within two minutes.
         """
@@ -130,7 +132,7 @@ class Quorum:
 
     @property
     def question(self) -> dict[str, Any]:
-        """The JSON argument of `roles/common/ask_quorum.py`."""
+        """The JSON argument of `services/host/quorum_admin.py`."""
         return {
             "node": self.node,
             "own": self.own,
@@ -142,7 +144,7 @@ class Quorum:
         }
 
     def ask_command(self, step: str) -> str:
-        """Return the shell command, for root, that runs a step of `roles/common/ask_quorum.py`.
+        """Return the shell command, for root, that runs a step of `services/host/quorum_admin.py`.
 
         It ends within two minutes.
         """

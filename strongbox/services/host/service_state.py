@@ -134,7 +134,7 @@ def said_by(unit: str, name: str) -> str:
 
 def stores_digest(stores: list[str]) -> str:
     """Return one SHA-256 over the store files, as the unit's shell computes it
-    (`roles.common.java_host`).
+    (`services.java_service`).
 
     If a file is missing or is a link, the digest matches none that a unit has started with.
     """

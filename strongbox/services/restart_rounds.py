@@ -1,4 +1,4 @@
-"""Carries out the batches that `turns` has planned, one in each step of a run.
+"""Carries out the batches that `restart_order` has planned, one in each step of a run.
 
 pyinfra fixes a run's steps before it changes anything, but topics can be created and the leader can
 move afterwards. So each batch is compared with the placement again when its step begins, and a few
@@ -14,8 +14,8 @@ from pyinfra import inventory, state
 from pyinfra.api.exceptions import OperationError
 
 from strongbox.operator_io.text import few
-from strongbox.roles.common.batches import Placement
-from strongbox.roles.common.turns import Server, in_batches, revised
+from strongbox.services.restart_batches import Placement
+from strongbox.services.restart_order import Server, in_batches, revised
 
 SPARE_STEPS = 2
 

@@ -7,7 +7,7 @@ fewest batches cannot be found quickly in general, so two heuristics compete:
 2. All servers are divided together, which also finds the racks when labels are missing or wrong.
 
 The result with fewer batches wins, and the first on a tie. Rack labels only influence the number of
-batches: both heuristics keep neighbours apart. `turns` puts the batches in order.
+batches: both heuristics keep neighbours apart. `restart_order` puts the batches in order.
 """
 
 from __future__ import annotations

@@ -1,6 +1,6 @@
 """Starts a clustered service, gives it a rolling restart, and has it load new certificates.
 
-A role describes its service in a `Lifecycle`. `turns` decides the order of hosts.
+A role describes its service in a `Lifecycle`. `restart_order` decides the order of hosts.
 """
 
 from __future__ import annotations
@@ -31,17 +31,17 @@ from strongbox.engine.operations import (
 )
 from strongbox.engine.plan import ManagedDirectory, ManagedFile, Phase, Start, empty_after_all
 from strongbox.engine.wait_status import waiting_for
-from strongbox.roles.common.batches import Placement
-from strongbox.roles.common.java_host import RENEWED, JavaHost, stores_digest_command
-from strongbox.roles.common.rounds import Rounds
-from strongbox.roles.common.service import (
+from strongbox.services.java_service import RENEWED, JavaHost, stores_digest_command
+from strongbox.services.restart_batches import Placement
+from strongbox.services.restart_order import Server, foretold, next_turn
+from strongbox.services.restart_rounds import Rounds
+from strongbox.services.systemd import (
     Service,
     record_stores_command,
     reload_command,
     renewed_command,
     start_commands,
 )
-from strongbox.roles.common.turns import Server, foretold, next_turn
 
 T = TypeVar("T")
 Node = TypeVar("Node", bound=JavaHost)

@@ -1,0 +1,1 @@
+"""What ZooKeeper, controllers, brokers and Connect workers share: units, starts and restarts."""
