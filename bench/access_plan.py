@@ -12,8 +12,8 @@ from pathlib import Path
 from bench.declaration import declare
 from bench.figures import options
 from strongbox.declared.cluster import load
+from strongbox.roles.access.acl_format import changed
 from strongbox.roles.access.plan import InForce, plan, received
-from strongbox.roles.access.words import changed
 from strongbox.site.access import wanted
 
 _OF_EACH = 10

@@ -12,8 +12,8 @@ import random
 import time
 
 from bench.figures import options, table
-from strongbox.roles.kafka.ask_brokers import answer_line
 from strongbox.roles.kafka.facts import ClusterState
+from strongbox.roles.kafka.host.partition_state import answer_line
 from strongbox.roles.kafka.placement import batch_refusal, neighbours
 from strongbox.services.restart_batches import Placement
 from strongbox.services.restart_order import Server, in_batches

@@ -7,7 +7,7 @@ Adapt this example. STRONGBOX_CLUSTER and AWS_REGION select the cluster. Credent
 import os as _os
 
 from strongbox.roles.ebs import discover as _discover
-from strongbox.roles.ebs.aws import Aws as _Aws
+from strongbox.roles.ebs.aws_client import Aws as _Aws
 from strongbox.roles.ebs.model import Place as _Place
 
 _CLUSTER = _os.environ.get("STRONGBOX_CLUSTER", "payments")

@@ -19,7 +19,7 @@ from lab import fetch, image, lifecycle, network, prerequisites
 from lab.describe import describe
 from lab.dist.__main__ import KAFKA_3, KAFKA_4
 from lab.state import MOST_DATA_DISKS, PROJECT, USER, Host, Lab, LabError, current, environment
-from strongbox.roles.custody import identity
+from strongbox.roles.custody import age_identity
 from strongbox.roles.tls import identities, stores
 
 _BEGAN = time.monotonic()
@@ -257,7 +257,7 @@ def run(lab: Lab, /, messages: int, verify: bool, **size: Any) -> None:
     strongbox = [sys.executable, "-m", "strongbox"]
     inventory = "inventories/lab.py"
     if not lab.identity.exists():
-        identity.create(lab.identity)
+        age_identity.create(lab.identity)
     is_new = not lab.authority_dir.exists()
     _step("creating the CAs and the operator's age identity, unless they exist",
           *strongbox, "ca", "init", "-i", inventory, quiet=True)  # fmt: skip

@@ -6,7 +6,7 @@ import secrets
 
 from lab.state import Lab
 from strongbox.operator_io import atomic_write
-from strongbox.roles.custody import identity
+from strongbox.roles.custody import age_identity
 
 
 def create(lab: Lab) -> None:
@@ -15,4 +15,4 @@ def create(lab: Lab) -> None:
     if not lab.passphrase.exists():
         atomic_write.write(lab.passphrase, f"{secrets.token_urlsafe(32)}\n".encode())
     if not lab.identity.exists():
-        identity.create(lab.identity)
+        age_identity.create(lab.identity)

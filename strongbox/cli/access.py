@@ -16,7 +16,7 @@ from rich.table import Table
 from strongbox.cli import command
 from strongbox.cli.command import OneLine, inventory_option
 from strongbox.operator_io.errors import OperatorError
-from strongbox.roles.access.uses import needed, when
+from strongbox.roles.access.usage import needed, when
 
 if TYPE_CHECKING:
     from strongbox.running.access import Holder

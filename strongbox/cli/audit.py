@@ -24,7 +24,7 @@ from strongbox.cli.command import (
     table,
 )
 from strongbox.operator_io.text import decode
-from strongbox.roles.audit import records
+from strongbox.roles.audit import event_format
 from strongbox.roles.audit.checkpoints import by_log, format_checkpoint, parse_checkpoints
 from strongbox.roles.audit.exports import ORIGINAL_FIELDS, read_exports
 from strongbox.roles.audit.host.chain import BEGINS_AFTER, Checked, Checkpoints, check_export
@@ -126,7 +126,7 @@ def audit(
         width = None if sys.stdout.isatty() else 200
         # Clients choose topic names and client IDs.
         console = Console(highlight=False, markup=False, emoji=False, width=width)
-        console.print(table(_HEADS, ([*map(visible, row)] for row in records.rows(events))))
+        console.print(table(_HEADS, ([*map(visible, row)] for row in event_format.rows(events))))
     if not events:
         period = " in the last day: use --since to search further back" if is_last_day else ""
         _warn(f"no matching audit events{period}")
@@ -138,7 +138,7 @@ def audit(
         for folder in result.empty:
             _warn(_no_events(name, folder))
         for loss in (*result.losses, *result.deleted):
-            _warn(f"the result may be incomplete: {records.describe_loss(loss)}")
+            _warn(f"the result may be incomplete: {event_format.describe_loss(loss)}")
     is_partial = not all_answered or any(result.empty for result in results.values())
     if is_partial or (not events and any(result.strange for result in results.values())):
         sys.exit(COULD_NOT_TELL)
@@ -212,7 +212,7 @@ def check_(
             "hosts write one (see `strongbox help audit`)"
         )
     unknown = _unchecked(results, checkpoints)
-    lines = [line for server in servers for line in records.checked(server)]
+    lines = [line for server in servers for line in event_format.checked(server)]
     foreign_line_warnings = [
         f"{name}: {result.strange:,} lines are not audit events, and were not checked"
         for name, result in results.items()

@@ -14,7 +14,7 @@ import click
 from strongbox.cli.command import OneLine, declared, inventory_option
 from strongbox.cli.messages import to_do, warn_if_unsigned
 from strongbox.declared.cluster import Cluster
-from strongbox.roles.kafka.users import MECHANISMS, password
+from strongbox.roles.kafka.scram_passwords import MECHANISMS, password
 from strongbox.roles.tls import client_bundle, identities
 from strongbox.roles.tls.authority import can_open_keys
 from strongbox.roles.tls.bearer import Bearer

@@ -22,11 +22,11 @@ from strongbox.cli.command import (
 from strongbox.declared.cluster import Cluster
 from strongbox.declared.inventory import read_cluster
 from strongbox.engine.settings import SettingsError
-from strongbox.roles.custody import identity, kms_policy, recovery
+from strongbox.roles.custody import age_identity, kms_policy, recovery_key
+from strongbox.roles.custody.key_backups import RecordError, Records
 from strongbox.roles.custody.kms_policy import Principals
 from strongbox.roles.custody.protocol import CustodyAway, CustodyError, KeyContext
-from strongbox.roles.custody.records import RecordError, Records
-from strongbox.roles.custody.recovery import RecoveryKeyError
+from strongbox.roles.custody.recovery_key import RecoveryKeyError
 
 _ACCOUNT = "arn:aws:iam::ACCOUNT:role/"
 
@@ -70,7 +70,7 @@ def init(inventory: str, path: Path) -> None:
       strongbox custody init --identity ~/payments.age
     """
     path = path.expanduser()  # shells do not expand --identity=~/…
-    recipient = identity.create(path)
+    recipient = age_identity.create(path)
     existing_recipients: tuple[str, ...] = ()
     if inventory:
         try:
@@ -170,7 +170,9 @@ def recover(inventory: str, host: str, volume: str, epoch: int | None, yes_print
             + ": `strongbox custody show -i INVENTORY` lists the key backups"
         )
     try:
-        key = recovery.parse(backend.unwrap(matches[0].wrapped, context).decode("ascii", "replace"))
+        key = recovery_key.parse(
+            backend.unwrap(matches[0].wrapped, context).decode("ascii", "replace")
+        )
     except RecoveryKeyError:
         raise OneLine(
             f"the key backup of the {context} does not contain a valid recovery key: "

@@ -65,7 +65,7 @@ def evidence(
     """
     from strongbox.operator_io import atomic_write
     from strongbox.roles.evidence.history import History
-    from strongbox.roles.evidence.kept import filed
+    from strongbox.roles.evidence.stored_reports import filed
     from strongbox.running.commits import NoCommits, of_settings
 
     cluster = read_cluster(inventory)

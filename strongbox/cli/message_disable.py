@@ -22,8 +22,8 @@ from strongbox_messages.scan import Needed
 
 from strongbox.cli.command import OneLine
 from strongbox.cli.message_keys import ERRORS, TIMEOUT, main, reason
-from strongbox.roles.messages import disabling
-from strongbox.roles.messages.disabling import DisablingError, ServedKey
+from strongbox.roles.messages import key_disabling
+from strongbox.roles.messages.key_disabling import DisablingError, ServedKey
 from strongbox.roles.messages.settings import MessagesSettings
 
 # Records in a later version of the format do not reveal their key, so they may need this one.
@@ -47,7 +47,7 @@ def disable(
     :raises OneLine: if nothing was disabled.
     """
     try:
-        served = disabling.find(declared, key, version, token_file)
+        served = key_disabling.find(declared, key, version, token_file)
         writing = [name for name, topic in declared.topics.items() if topic.keys[0] == key]
         if served.newest and writing:
             raise OneLine(

@@ -13,7 +13,7 @@ import click
 
 from strongbox.cli.command import OneLine, declared, inventory_option
 from strongbox.operator_io import atomic_write
-from strongbox.roles.metrics import scrape
+from strongbox.roles.metrics import monitoring_config
 from strongbox.roles.tls import client_bundle, identities, manifest
 from strongbox.roles.tls.client_bundle import Issuer
 from strongbox.roles.tls.identities import Told
@@ -81,7 +81,7 @@ def metrics(inventory: str, out: Path | None, location: str, renew: bool, forget
         folder.mkdir(mode=0o700, parents=True, exist_ok=True)
         if needs_certificate:
             client_bundle.for_prometheus(folder, issuer)
-        for name, content in scrape.files(cluster.name, hosts, target_dir).items():
+        for name, content in monitoring_config.files(cluster.name, hosts, target_dir).items():
             atomic_write.write(folder / name, content, 0o644)
         new_options = Told(str(out), location and target_dir)
         current = identities.last(*record)

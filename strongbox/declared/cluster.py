@@ -42,7 +42,7 @@ from strongbox.roles.ebs import settings as ebs_settings
 from strongbox.roles.ebs.settings import EbsSettings
 from strongbox.roles.evidence.settings import EvidenceSettings
 from strongbox.roles.hardening.settings import HardeningSettings
-from strongbox.roles.kafka.joined import Joined
+from strongbox.roles.kafka.adopted_cluster import Joined
 from strongbox.roles.kafka.settings import KafkaSettings
 from strongbox.roles.messages.settings import MessagesSettings
 from strongbox.roles.metrics.settings import MetricsSettings

@@ -10,8 +10,8 @@ from __future__ import annotations
 from collections.abc import Collection, Mapping
 
 from strongbox.protocol.kafka_api import Acl
+from strongbox.roles.access.acl_format import Thing, thing
 from strongbox.roles.access.settings import Application
-from strongbox.roles.access.words import Thing, thing
 from strongbox.roles.connect.files import PRINCIPAL
 from strongbox.roles.connectors.files import offsets
 

@@ -16,10 +16,10 @@ import pyinfra_cli  # noqa: F401
 
 from strongbox.operator_io.errors import OperatorError
 from strongbox.protocol.kafka_api import Acl
-from strongbox.roles.access import revocations, words
+from strongbox.roles.access import acl_format, revocations
 from strongbox.roles.access.operations import UsesNoted, in_force
 from strongbox.roles.access.plan import revoked
-from strongbox.roles.access.uses import ANONYMOUS, Noted, Use, of_applications, together
+from strongbox.roles.access.usage import ANONYMOUS, Noted, Use, of_applications, together
 from strongbox.roles.kafka.facts import runs_kafka_3_question
 from strongbox.roles.kafka.settings import KafkaSettings
 from strongbox.roles.tls import identities
@@ -80,10 +80,10 @@ def look(inventory: str, now: datetime.datetime) -> tuple[str, list[Holder]]:
     for name in cluster.names_on_workers:
         get_principal(name).ways_in.append(WayIn("certificate on each worker", "CLIENT"))
     acls = {Acl(*item) for item in broker_state["rights"]}
-    for name, acl_lines in words.spoken(acls).items():
+    for name, acl_lines in acl_format.spoken(acls).items():
         get_principal(name).rights.extend(acl_lines)
     for entity, values in broker_state["quotas"]:
-        name, _, client = words.entity_name(entity).partition("/")
+        name, _, client = acl_format.entity_name(entity).partition("/")
         get_principal(name or "*").quotas.extend(
             f"{f'{client}: ' if client else ''}{key}={value:.15g}" for key, value in values.items()
         )

@@ -34,12 +34,12 @@ from strongbox.protocol.kafka_api import (
     metadata,
     versions,
 )
-from strongbox.roles.access.change import batches
+from strongbox.roles.access.host.reconcile import batches
 from strongbox.roles.access.plan import INTERNAL
 from strongbox.roles.access.settings import settings_of_topic
 from strongbox.roles.adoption.plan import hidden
 from strongbox.roles.kafka.settings import KafkaSettings
-from strongbox.roles.moves.brokers import SAFETY, largest
+from strongbox.roles.moves.admin_client import SAFETY, largest
 from strongbox.running.joining import Member
 from strongbox.services import kafka_configs
 from strongbox.services.host.quorum_admin import open_

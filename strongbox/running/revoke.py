@@ -20,9 +20,9 @@ from strongbox.roles.access.commands import command, hand_over
 from strongbox.roles.access.host.super_users import SuperUsers
 from strongbox.roles.access.plan import Wanted, denials
 from strongbox.roles.access.revocations import RevocationListError
-from strongbox.roles.connect import operators
-from strongbox.roles.kafka.applications import Application
-from strongbox.roles.kafka.users import User
+from strongbox.roles.connect import rest_access
+from strongbox.roles.kafka.external_principals import Application
+from strongbox.roles.kafka.scram_passwords import User
 from strongbox.roles.tls import identities
 from strongbox.running.access import from_any
 from strongbox.running.hosts import Hosts, Unanswered, opened
@@ -186,7 +186,7 @@ def _block_on_workers(hosts: Hosts, names: Sequence[str], principal: str, dry: b
     """Block an operator on the Connect workers. Return a message for each worker that may still
     accept it.
     """
-    block = operators.revoke_command(principal, dry)
+    block = rest_access.revoke_command(principal, dry)
     answers = hosts.ask_all(names, lambda host: run_hidden(host, block))
     return [
         f"{name}: {answer}: stop that worker, or run this again once its host is reachable"
@@ -194,7 +194,7 @@ def _block_on_workers(hosts: Hosts, names: Sequence[str], principal: str, dry: b
         else f"{name}: the worker is starting, or was installed by an earlier release, which "
         "accepts every operator: run `pyinfra INVENTORY deploys/site.py`, then this again"
         for name, answer in answers.items()
-        if isinstance(answer, Unanswered) or operators.OUTDATED in answer
+        if isinstance(answer, Unanswered) or rest_access.OUTDATED in answer
     ]
 
 
@@ -203,8 +203,8 @@ def _lift_on_workers(hosts: Hosts, principal: str, dry: bool) -> bool:
 
     :raises RevokeError: if a worker is unreachable.
     """
-    names = hosts.cluster.workers if principal.endswith(operators.SUFFIX) else ()
-    lifts = operators.lift_command(principal, dry)
+    names = hosts.cluster.workers if principal.endswith(rest_access.SUFFIX) else ()
+    lifts = rest_access.lift_command(principal, dry)
     answers = hosts.ask_all(names, lambda host: run_hidden(host, lifts))
     for name, answer in answers.items():
         if isinstance(answer, Unanswered):

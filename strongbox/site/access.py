@@ -5,11 +5,11 @@ from __future__ import annotations
 from strongbox.declared.cluster import Cluster
 from strongbox.engine import fact_cache
 from strongbox.engine.fact_cache import Question
-from strongbox.roles.access.enforcement import Revocations
 from strongbox.roles.access.host import super_users as probe
 from strongbox.roles.access.host.super_users import SuperUsers
-from strongbox.roles.access.part import Access
 from strongbox.roles.access.plan import Wanted
+from strongbox.roles.access.revocation_sync import Revocations
+from strongbox.roles.access.role import Access
 from strongbox.roles.access.settings import Application
 from strongbox.roles.connect.files import PRINCIPAL, rights
 from strongbox.roles.kafka.commands import question

@@ -24,11 +24,11 @@ from strongbox.protocol.kafka_api import (
     configs_of,
     describe_configs,
 )
-from strongbox.roles.access.change import batches
+from strongbox.roles.access.acl_format import spoken
+from strongbox.roles.access.host.reconcile import batches
 from strongbox.roles.access.operations import UsesNoted, in_force
 from strongbox.roles.access.plan import InForce, undeclared
-from strongbox.roles.access.uses import ANONYMOUS, of_applications, refused, together, when
-from strongbox.roles.access.words import spoken
+from strongbox.roles.access.usage import ANONYMOUS, of_applications, refused, together, when
 from strongbox.roles.adoption.plan import (
     PROPERTIES,
     SERVERS,
@@ -40,14 +40,14 @@ from strongbox.roles.adoption.plan import (
     weaker,
 )
 from strongbox.roles.controller.operations import votes
-from strongbox.roles.kafka.joined import Joined
+from strongbox.roles.kafka.adopted_cluster import Joined
 from strongbox.roles.migration.facts import EnsembleState
 from strongbox.roles.migration.operations import told
-from strongbox.roles.moves.brokers import Relay, Seen, left_over, look, registered
+from strongbox.roles.moves.admin_client import Relay, Seen, left_over, look, registered
+from strongbox.roles.moves.executor import DIES_S, patiently
+from strongbox.roles.moves.move_assessment import Wanted
 from strongbox.roles.moves.operations import relay
-from strongbox.roles.moves.outlook import Wanted
 from strongbox.roles.moves.plan import Name
-from strongbox.roles.moves.work import DIES_S, patiently
 from strongbox.site import parts
 from strongbox.site.access import noting, questions, super_users
 from strongbox.site.access import wanted as access_wanted

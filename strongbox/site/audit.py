@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from strongbox.declared.cluster import Cluster
-from strongbox.roles.audit.part import Audit
+from strongbox.roles.audit.role import Audit
 from strongbox.site.hosts import site
 
 

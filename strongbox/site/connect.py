@@ -12,7 +12,7 @@ from strongbox.roles.access import revocations
 from strongbox.roles.access.revocations import RevocationListError
 from strongbox.roles.connect.files import KAFKA, PRINCIPAL, REST, USER, ConnectHost, Layout
 from strongbox.roles.connect.operations import CONNECT
-from strongbox.roles.connect.operators import Operators
+from strongbox.roles.connect.rest_access import Operators
 from strongbox.roles.tls import leaf
 from strongbox.roles.tls.certificates import Store
 from strongbox.roles.tls.stores import StoreType, paths

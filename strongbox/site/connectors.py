@@ -17,9 +17,9 @@ from strongbox.roles.connectors import mirrors
 from strongbox.roles.connectors.files import Workers
 from strongbox.roles.connectors.host.rest import Question
 from strongbox.roles.connectors.operations import Declared, held, kept
-from strongbox.roles.connectors.part import ConnectorsHost
 from strongbox.roles.connectors.plan import number
 from strongbox.roles.connectors.plugins import Converter, PluginArchive
+from strongbox.roles.connectors.role import ConnectorsHost
 from strongbox.roles.connectors.settings import names_of_mirror
 from strongbox.roles.messages import signing_keys
 from strongbox.roles.tls import identities

@@ -15,7 +15,8 @@ from strongbox.declared.cluster import FORMER_KEYS, Cluster, Node
 from strongbox.engine.plan import ManagedFile
 from strongbox.engine.probes import Untold
 from strongbox.engine.settings import RoleSettings, Settings
-from strongbox.roles.evidence import judge, proof, switches
+from strongbox.roles.evidence import crash_test, evaluate, switched_off_checks
+from strongbox.roles.evidence.crash_test import Crashing
 from strongbox.roles.evidence.model import (
     Check,
     Expected,
@@ -24,12 +25,11 @@ from strongbox.roles.evidence.model import (
     RoleClaim,
     setting_of,
 )
-from strongbox.roles.evidence.proof import Crashing
 from strongbox.roles.kafka.facts import joined_question
 from strongbox.roles.kafka.layout import CHROOT
 from strongbox.roles.kafka.operations import KAFKA, Brokers, gate, in_sync_command
 from strongbox.roles.messages.evidence import plaintext_allowed
-from strongbox.roles.metrics.part import Metrics
+from strongbox.roles.metrics.role import Metrics
 from strongbox.roles.tls import authority, external, leaf
 from strongbox.roles.tls.authority import AuthorityError
 from strongbox.roles.tls.reading import spread
@@ -47,7 +47,7 @@ ACCEPTED = Check(
 def claims() -> list[Check]:
     """Return every check that a verification or crash test can run, sorted by ID."""
     role_checks = (check for part in PARTS for check in part.checks)
-    checks = (*judge.ALL, *role_checks, ACCEPTED, *proof.CHECKS)
+    checks = (*evaluate.ALL, *role_checks, ACCEPTED, *crash_test.CHECKS)
     return sorted(checks, key=lambda check: check.id)
 
 
@@ -92,7 +92,7 @@ def crash_problems(cluster: Cluster) -> list[str]:
 
 
 def crashing(cluster: Cluster) -> dict[str, Crashing]:
-    """Return each broker's health check and readiness command for `roles.evidence.proof`,
+    """Return each broker's health check and readiness command for `roles.evidence.crash_test`,
     by name.
     """
     brokers = site(cluster, next(iter(cluster.brokers))).brokers
@@ -230,15 +230,15 @@ def _external_roots(cluster: Cluster, node: Node) -> dict[str, str]:
 def _switched_off(cluster: Cluster, node: Node, here: HostSite) -> dict[Check, list[str]]:
     """Return the checks that weaker settings switch off on a host, with those settings."""
     ids = {
-        cluster.as_written(choice).partition(": ")[0]: switches.SWITCHED_OFF.get(
+        cluster.as_written(choice).partition(": ")[0]: switched_off_checks.SWITCHED_OFF.get(
             setting_of(choice), ()
         )
         for choice in weaker(node)
     }
     if _joined(here):
-        ids["kafka_joins (a port without TLS)"] = switches.BY_PLAINTEXT_PORT
+        ids["kafka_joins (a port without TLS)"] = switched_off_checks.BY_PLAINTEXT_PORT
     if _has_plaintext_zookeeper(here):
-        ids["kafka_joins (ZooKeeper without TLS)"] = switches.BY_PLAINTEXT_ZOOKEEPER
+        ids["kafka_joins (ZooKeeper without TLS)"] = switched_off_checks.BY_PLAINTEXT_ZOOKEEPER
     # A role can cite fewer requirements for a check on this host.
     checks = {check.id: check for check in (*claims(), *(item.check for item in here.claims))}
     by_check = {

@@ -23,32 +23,32 @@ from strongbox.engine.operations import (
 )
 from strongbox.engine.plan import ManagedDirectory, ManagedFile
 from strongbox.roles.access.oidc_check import OidcApplications
-from strongbox.roles.access.part import Access
-from strongbox.roles.audit.assets import SiemAssets
-from strongbox.roles.audit.part import Audit
+from strongbox.roles.access.role import Access
+from strongbox.roles.audit.crypto_assets import SiemAssets
+from strongbox.roles.audit.role import Audit
+from strongbox.roles.common.base_roles import RunningService, Software
 from strongbox.roles.common.deploy import HostBase
-from strongbox.roles.common.rules import OwnRules
-from strongbox.roles.common.software import RunningService, Software
+from strongbox.roles.common.host_policy import OwnRules
 from strongbox.roles.connect.files import ConnectHost
-from strongbox.roles.connect.part import RestPort
-from strongbox.roles.connectors.part import Connectors, ConnectorsHost
+from strongbox.roles.connect.role import RestPort
+from strongbox.roles.connectors.role import Connectors, ConnectorsHost
 from strongbox.roles.controller.files import ControllerHost
-from strongbox.roles.controller.part import Metadata
-from strongbox.roles.ebs.host import EbsHost, Mount
-from strongbox.roles.evidence import kept
-from strongbox.roles.evidence.part import KeyAges, Ssh
+from strongbox.roles.controller.role import Metadata
+from strongbox.roles.ebs.host_config import EbsHost, Mount
+from strongbox.roles.evidence import stored_reports
+from strongbox.roles.evidence.role import KeyAges, Ssh
 from strongbox.roles.hardening.files import HardenedHost
-from strongbox.roles.hardening.part import Hardening
-from strongbox.roles.kafka.assets import LoginAssets
+from strongbox.roles.hardening.role import Hardening
 from strongbox.roles.kafka.commands import question
+from strongbox.roles.kafka.crypto_assets import LoginAssets
 from strongbox.roles.kafka.layout import BrokerHost
-from strongbox.roles.kafka.part import Command
-from strongbox.roles.kafka.racks import Racks
-from strongbox.roles.messages.part import Messages
-from strongbox.roles.metrics.part import Metrics
-from strongbox.roles.patches.part import Patches
+from strongbox.roles.kafka.rack_check import Racks
+from strongbox.roles.kafka.role import Command
+from strongbox.roles.messages.role import Messages
+from strongbox.roles.metrics.role import Metrics
+from strongbox.roles.patches.role import Patches
 from strongbox.roles.redaction.files import Redactor
-from strongbox.roles.redaction.part import Logs
+from strongbox.roles.redaction.role import Logs
 from strongbox.roles.tls.assets import CertificateAssets
 from strongbox.roles.tls.certificates import HostCertificates, Store
 from strongbox.roles.tls.facts import differs_from_disk
@@ -58,7 +58,7 @@ from strongbox.roles.tls.rotation.members import Fleet
 from strongbox.roles.volumes.boot.files import KeyService
 from strongbox.roles.volumes.files import VolumesHost
 from strongbox.roles.volumes.operations import was_closed
-from strongbox.roles.volumes.part import OpensAtBoot, Volumes
+from strongbox.roles.volumes.role import OpensAtBoot, Volumes
 from strongbox.roles.zookeeper.files import ZookeeperHost
 from strongbox.services.java_service import UnitGuard
 from strongbox.services.kafka_node import Ensemble
@@ -333,7 +333,7 @@ class HostSite:
         failed.
         """
         folder = Path(self.cluster.evidence_dir) / self.cluster.name
-        return kept.latest(folder, self.name, claim)
+        return stored_reports.latest(folder, self.name, claim)
 
     @property
     def connectors(self) -> ConnectorsHost | None:
@@ -405,7 +405,7 @@ class _Site:
         periods = self.cluster.shared.evidence.cryptoperiods
         if periods.dates:
             reports = Path(self.cluster.evidence_dir) / self.cluster.name
-            periods = periods.without_refuted(kept.first_listed(reports))
+            periods = periods.without_refuted(stored_reports.first_listed(reports))
         hosts = self.each(parts.volumes).items()
         return {name: replace(host, cryptoperiods=periods) for name, host in hosts}
 

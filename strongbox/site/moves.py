@@ -8,7 +8,7 @@ from pyinfra.api.exceptions import OperationError
 
 from strongbox.declared.cluster import Cluster
 from strongbox.roles.migration.plan import Phase
-from strongbox.roles.moves.outlook import MIB, Wanted
+from strongbox.roles.moves.move_assessment import MIB, Wanted
 
 
 def everywhere(cluster: Cluster) -> Wanted:

@@ -18,8 +18,8 @@ from strongbox.roles.connectors.settings import Connector
 from strongbox.roles.controller.settings import ControllerSettings
 from strongbox.roles.custody.protocol import Custody
 from strongbox.roles.custody.settings import CustodySettings
-from strongbox.roles.kafka.applications import Application
-from strongbox.roles.kafka.joined import Joined
+from strongbox.roles.kafka.adopted_cluster import Joined
+from strongbox.roles.kafka.external_principals import Application
 from strongbox.roles.kafka.layout import CHROOT
 from strongbox.roles.kafka.releases import (
     KAFKA_3,
@@ -31,8 +31,8 @@ from strongbox.roles.kafka.releases import (
     release_of,
     tells,
 )
+from strongbox.roles.kafka.scram_passwords import User
 from strongbox.roles.kafka.settings import Entrance
-from strongbox.roles.kafka.users import User
 from strongbox.roles.messages.files import written
 from strongbox.roles.metrics.files import exporter
 from strongbox.roles.metrics.files import folders as metrics_folders

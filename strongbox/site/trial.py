@@ -17,10 +17,10 @@ from pyinfra.api.operation import operation
 from strongbox.engine import bundler
 from strongbox.engine.operations import Commands, barrier, changing, observed
 from strongbox.engine.plan import Kind
-from strongbox.roles.common.host import trial as on_host
-from strongbox.roles.common.host.trial import TRIAL_UNIT, Trial
+from strongbox.roles.common.host import self_test
+from strongbox.roles.common.host.self_test import TRIAL_UNIT, Trial
 from strongbox.roles.metrics import files as metrics
-from strongbox.roles.metrics.part import Metrics
+from strongbox.roles.metrics.role import Metrics
 from strongbox.roles.volumes import scripts
 from strongbox.roles.volumes.host.disk import ONLY_THIS_KEY, WITH_FILES
 from strongbox.roles.volumes.host.volumes import FORMAT, KEY, STORE_TOKEN
@@ -59,7 +59,7 @@ def tried(trials: Sequence[Trial]) -> Commands:
     """
     changing(f"try {', '.join(item.what for item in trials)}")
     payload = json.dumps([asdict(item) for item in trials])
-    yield StringCommand(bundler.command(Path(on_host.__file__), _LIMIT_S), _stdin=payload)
+    yield StringCommand(bundler.command(Path(self_test.__file__), _LIMIT_S), _stdin=payload)
 
 
 def trials(here: HostSite) -> Iterator[Trial]:

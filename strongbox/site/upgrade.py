@@ -10,7 +10,7 @@ from strongbox.declared.cluster import Cluster
 from strongbox.engine.operations import in_run, once
 from strongbox.operator_io.text import few
 from strongbox.roles.access.operations import UsesNoted
-from strongbox.roles.access.uses import Use, of_applications, when
+from strongbox.roles.access.usage import Use, of_applications, when
 from strongbox.roles.kafka import old_clients
 from strongbox.roles.kafka.facts import runs_kafka_3_question
 from strongbox.roles.kafka.operations import KAFKA

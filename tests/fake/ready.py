@@ -23,7 +23,7 @@ from strongbox.declared.inventory import read_cluster
 from strongbox.deploys import site  # noqa: F401 - what it imports, most deploys do
 from strongbox.engine import bundler
 from strongbox.engine.settings import SettingsError
-from strongbox.roles.ebs import aws
+from strongbox.roles.ebs import aws_client
 from strongbox.roles.kafka import files as kafka
 from strongbox.roles.zookeeper import files as zookeeper
 from strongbox.running.process import end
@@ -85,7 +85,7 @@ def main():
 
 
 if __name__ == "__main__":
-    aws.time = Clock()
+    aws_client.time = Clock()
     pyrage.passphrase = FastAge
     lifecycle.SETTLES_S = 0.0  # recorded hosts say the same again
     for templates in (kafka._TEMPLATES, zookeeper._TEMPLATES):
@@ -98,7 +98,7 @@ if __name__ == "__main__":
     with suppress(SettingsError):  # the example names nobody yet who could unlock volumes
         read_cluster("inventories/onprem.py")
     parts._rules(None)
-    for name in ("kafka/ask_brokers", "access/change"):
+    for name in ("kafka/host/partition_state", "access/host/reconcile"):
         bundler.program(ROLES / f"{name}.py")
     gc.freeze()  # what is here already is not looked through in each fork
     sys.argv = serve()

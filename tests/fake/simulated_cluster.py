@@ -16,8 +16,8 @@ from pyinfra.connectors.util import CommandOutput, OutputLine
 
 from strongbox.engine.facts import END
 from strongbox.engine.operations import once
-from strongbox.roles.kafka.ask_brokers import answer_line
 from strongbox.roles.kafka.facts import SeenBroker
+from strongbox.roles.kafka.host.partition_state import answer_line
 from strongbox.roles.patches import operations as patches
 from strongbox.roles.zookeeper.facts import SeenMember
 from strongbox.site import site

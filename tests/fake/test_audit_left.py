@@ -9,7 +9,7 @@ REMOVE = """\
 from pyinfra import host, state
 
 from strongbox.roles.audit.operations import unused_absent
-from strongbox.roles.audit.part import Audit
+from strongbox.roles.audit.role import Audit
 from strongbox.engine.session import begin
 from strongbox.site import site
 

@@ -41,7 +41,7 @@ def test_rights_that_cannot_be_compared_yet_are_still_planned(inventory, pyinfra
 
 CHECK = """\
 from pyinfra import host
-from strongbox.roles.connectors.part import Connectors
+from strongbox.roles.connectors.role import Connectors
 from strongbox.running.session import begin
 from strongbox.site import site
 

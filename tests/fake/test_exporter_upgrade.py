@@ -16,7 +16,7 @@ STEP = "--data metrics_drop_host_sans=true"
 # These stages of deploys/site.py, which recorded hosts cannot run to its end.
 DEPLOY = """\
 from pyinfra import host
-from strongbox.roles.metrics.part import Metrics
+from strongbox.roles.metrics.role import Metrics
 from strongbox.roles.tls.deploy import distribute_stores
 from strongbox.running.session import begin
 from strongbox.site import site

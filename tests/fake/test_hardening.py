@@ -4,7 +4,7 @@ from dataclasses import replace
 
 from strongbox.engine.facts import END
 from strongbox.engine.plan import Kind, ManagedFile, PathState
-from strongbox.roles.common.host.rules import Rules
+from strongbox.roles.common.host.policy import Rules
 from strongbox.roles.hardening.files import wanted
 from strongbox.roles.hardening.host.heap import Process
 from strongbox.roles.hardening.host.kernel import Kernel, Swap

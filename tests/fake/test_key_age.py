@@ -9,11 +9,11 @@ from pyrage import x25519
 
 from strongbox.compliance.cryptoperiods import today
 from strongbox.declared.cluster import load
-from strongbox.roles.audit.assets import SiemAssets
-from strongbox.roles.connectors.host import keep
+from strongbox.roles.audit.crypto_assets import SiemAssets
+from strongbox.roles.connectors.host import secret_files
 from strongbox.roles.evidence.model import Outcome
 from strongbox.roles.messages import signing_keys
-from strongbox.roles.messages.part import Messages
+from strongbox.roles.messages.role import Messages
 from strongbox.roles.tls import leaf
 from strongbox.roles.tls.stores import pem_keystore
 from strongbox.site import site
@@ -48,7 +48,7 @@ def test_a_connector_s_signing_key(inventory, pyinfra, workers, tmp_path):
 
     def deploy(name):
         answer(inventory, changes=["+ connector shop-db"])
-        held = json.dumps(keep.held(secrets, ["shop-db"], "writer.pem"))
+        held = json.dumps(secret_files.held(secrets, ["shop-db"], "writer.pem"))
         for worker in ("connect1", "connect2"):
             inventory.data(worker)["fake_responses"] |= {f"held {SECRETS}": held, **stores}
         ended(pyinfra(inventory, name, "-y", variables=variables), 0)

@@ -25,7 +25,7 @@ from lab import lifecycle, network
 from lab.__main__ import ssh_command
 from lab.dist.__main__ import KAFKA_3, KAFKA_4, Release
 from lab.state import NSPAWN, PROJECT, Lab
-from strongbox.roles.custody import identity
+from strongbox.roles.custody import age_identity
 from tests.examples import THOROUGH
 from tests.fake.conftest import forked_run, ready
 from tests.lab.tool import traces
@@ -216,7 +216,7 @@ class Cluster:
         """Hosts as new, and what a first run of site.py needs beside them."""
         self.resize(*options, **environment)
         if not self.lab.identity.exists():
-            identity.create(self.lab.identity)
+            age_identity.create(self.lab.identity)
         for words in (
             ("lab.dist", "--release", release.version),
             ("strongbox", "ca", "init", "-i", INVENTORY),

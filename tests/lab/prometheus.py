@@ -15,11 +15,11 @@ import pytest
 import yaml
 
 from lab import network
-from strongbox.roles.metrics import scrape
+from strongbox.roles.metrics import monitoring_config
 from tests.lab.conftest import INVENTORY, Cluster
 from tests.speed import until
 
-TEMPLATES = Path(scrape.__file__).parent / "templates"
+TEMPLATES = Path(monitoring_config.__file__).parent / "templates"
 RULES = {
     rule["alert"]: rule
     for rule in yaml.safe_load((TEMPLATES / "rules.yml").read_text())["groups"][0]["rules"]

@@ -21,7 +21,7 @@ from lab import network
 from lab.dist.__main__ import KAFKA_3
 from lab.state import PROJECT
 from strongbox.cli.mirror import RIGHTS
-from strongbox.roles.custody import identity
+from strongbox.roles.custody import age_identity
 from tests.examples import takes_long
 from tests.lab.clients import bundles
 from tests.lab.conftest import INVENTORY, Cluster, lab_beside
@@ -187,7 +187,7 @@ def sites(
     made = Cluster(lab_beside("s"), ready=ready)
     try:
         made.resize("--driver", "nspawn", "--controllers", "2", "--brokers", "2", *workers)
-        identity.create(made.lab.identity)
+        age_identity.create(made.lab.identity)
         assert made.python("-m", "lab.dist", "--release", KAFKA_3.version).returncode == 0
         found = []
         for number, topics in enumerate((_WEST, _EAST), 1):

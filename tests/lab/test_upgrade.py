@@ -14,7 +14,7 @@ import pytest
 
 from lab.dist.__main__ import KAFKA_3
 from lab.state import PROJECT
-from strongbox.roles.custody import identity
+from strongbox.roles.custody import age_identity
 from strongbox.roles.custody.protocol import KeyContext
 from strongbox.roles.custody.settings import CustodySettings
 from strongbox.roles.volumes.luks2 import AREA
@@ -51,7 +51,7 @@ def upgraded(ready, tmp_path_factory, request):
     cluster.resize("--driver", "uml", "--zookeepers", "1", "--brokers", "2")
     assert cluster.python("-m", "lab.dist", "--release", KAFKA_3.version).returncode == 0
     if not cluster.lab.identity.exists():
-        identity.create(cluster.lab.identity)
+        age_identity.create(cluster.lab.identity)
     client = ("strongbox", "client", "-i", INVENTORY, "--out", str(cluster.lab.clients))
     for words in (
         ("strongbox", "ca", "init", "-i", INVENTORY),

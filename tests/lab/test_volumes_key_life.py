@@ -15,11 +15,11 @@ import pytest
 
 from lab.state import PROJECT, Lab
 from strongbox.roles.custody.age import AgeCustody
-from strongbox.roles.custody.identity import IdentitySource, create
+from strongbox.roles.custody.age_identity import IdentitySource, create
+from strongbox.roles.custody.key_backups import Records
 from strongbox.roles.custody.protocol import WrappedKey
-from strongbox.roles.custody.records import Records
-from strongbox.roles.volumes.assets import luks_keys
-from strongbox.roles.volumes.keys.life import Life, VolumeKeys, look
+from strongbox.roles.volumes.crypto_assets import luks_keys
+from strongbox.roles.volumes.keys.executor import Life, VolumeKeys, look
 from strongbox.roles.volumes.luks2 import Header, read_backup
 from strongbox.roles.volumes.scripts import Result as ScriptResult
 from strongbox.roles.volumes.scripts import Script

@@ -10,8 +10,8 @@ from pathlib import Path
 from typing import Any
 
 from strongbox.roles.custody.age import AgeCustody
-from strongbox.roles.custody.records import Records
-from strongbox.roles.volumes.keys.life import Life, VolumeKeys
+from strongbox.roles.custody.key_backups import Records
+from strongbox.roles.volumes.keys.executor import Life, VolumeKeys
 from strongbox.roles.volumes.keys.plan import Purpose
 from strongbox.roles.volumes.pin import pin_of
 from strongbox.roles.volumes.scripts import Result, Script, key_line

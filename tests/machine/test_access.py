@@ -63,12 +63,13 @@ from strongbox.roles.audit.host.chain import check_export
 from strongbox.roles.audit.host.events import parse_event
 from strongbox.roles.controller.files import CONFIG, STORE, ControllerHost
 from strongbox.roles.controller.settings import ControllerSettings
-from strongbox.roles.evidence.probes import ask, look
-from strongbox.roles.kafka import applications, releases, set_users, trial
+from strongbox.roles.evidence.host import collect_state, port_scan
+from strongbox.roles.kafka import config_check, external_principals, releases
 from strongbox.roles.kafka.commands import question, users_command, users_question
 from strongbox.roles.kafka.files import properties
+from strongbox.roles.kafka.host import scram_users
 from strongbox.roles.kafka.layout import CLI, BrokerHost, Layout, Stores, directories
-from strongbox.roles.metrics import scrape
+from strongbox.roles.metrics import monitoring_config
 from strongbox.roles.redaction.files import Redactor
 from strongbox.roles.redaction.rules import load, marked
 from strongbox.roles.redaction.settings import RedactionSettings
@@ -221,7 +222,7 @@ def write_trust(store: StorePaths, trusted: Sequence[x509.Certificate]) -> None:
 
 def listed(node: BrokerHost, *issuers: Signer) -> bytes:
     certificates = [item.certificate for item in issuers]
-    return applications.listed(node.settings.outside, {"COMPANY": certificates})
+    return external_principals.listed(node.settings.outside, {"COMPANY": certificates})
 
 
 def declared(folder: Path, number: int, stores: Stores) -> BrokerHost:
@@ -427,7 +428,7 @@ def test_passwords_are_set_only_where_they_are_not_in_force(broker: Running) -> 
 def test_who_is_not_known_yet_has_no_password_in_force(broker: Running) -> None:
     """A broker hears of a new user a moment after it was made."""
     question = json.loads(users_question(broker.node))
-    assert not set_users.logs_in(question, ("nobody", "SCRAM-SHA-512"), canary())
+    assert not scram_users.logs_in(question, ("nobody", "SCRAM-SHA-512"), canary())
 
 
 def gets_in(settings: dict[str, str]) -> bool:
@@ -555,8 +556,8 @@ def test_stores_that_cannot_be_used_are_not(
     new = Path(stored(str(tmp_path / "new"), spec, broker.authorities).keystore).read_bytes()
     keystore.write_bytes(damage(new, before))
     told, still = broker.uses_stores(), shown(port)
-    monkeypatch.setattr(look, "said_by", lambda *_: (broker.run / "stores").read_text())
-    (verified,) = look.unused_stores("kafka", list(broker.node.store_files))
+    monkeypatch.setattr(collect_state, "said_by", lambda *_: (broker.run / "stores").read_text())
+    (verified,) = collect_state.unused_stores("kafka", list(broker.node.store_files))
     keystore.write_bytes(new)
     assert f"kafka does not use the certificates on disk: {keystore}" in told
     assert why in told and why in verified
@@ -576,7 +577,7 @@ def signed(
 
 def let_in(broker: Running, port: int, identity: Path) -> bool:
     target = {"name": NAME, "port": port, "protocol": "kafka"}
-    answer = ask.shake(target, context(str(identity)))
+    answer = port_scan.shake(target, context(str(identity)))
     assert answer["let_in"] is not None, answer
     return bool(answer["let_in"])
 
@@ -714,7 +715,7 @@ _TEXT = st.text(st.sampled_from('aA ,=+<>#;"\\é\n'), min_size=1, max_size=4)
 # These take no such text.
 _NARROW = {NameOID.JURISDICTION_COUNTRY_NAME, NameOID.SERIAL_NUMBER, NameOID.DN_QUALIFIER}
 _KINDS = st.sampled_from([
-    *(kind for kind in applications.ATTRIBUTES if kind not in _NARROW), NameOID.COMMON_NAME,
+    *(kind for kind in external_principals.ATTRIBUTES if kind not in _NARROW), NameOID.COMMON_NAME,
     x509.ObjectIdentifier("2.5.4.99"),
 ])  # fmt: skip
 # These are IA5String: a certificate with other than ASCII in them is malformed.
@@ -760,12 +761,12 @@ def test_a_subject_is_who_is_listed_with_the_same_and_nobody_else(
     who_is: Any, parts: Any, others: Any
 ) -> None:
     subject = named(parts)
-    text = subject.rfc4514_string(applications.ATTRIBUTES)
+    text = subject.rfc4514_string(external_principals.ATTRIBUTES)
     try:
-        item = applications.Application(subject=[text])
+        item = external_principals.Application(subject=[text])
     except ValidationError:
         return
-    lines = applications.listed(
+    lines = external_principals.listed(
         {"COMPANY": {"billing": item}, "OTHER": {"orders": item}},
         {"COMPANY": [COMPANY.certificate], "OTHER": [OTHER.certificate]},
     )
@@ -791,7 +792,7 @@ def test_kafka_itself_tells_what_it_refuses(
     broker: Running, libs: Path, config: dict[str, str], why: str
 ) -> None:
     node = replace(broker.declaring(config=config).node, software=str(libs.parent))
-    asked = trial.question(node)
+    asked = config_check.question(node)
     # Here the broker's user is not there.
     command = re.sub(r"setpriv .* sh -c", "sh -c", str(asked.fact().command(**asked.arguments)))
     said = subprocess.run(["sh", "-c", command], capture_output=True, text=True, check=True)
@@ -1229,7 +1230,7 @@ def test_all_that_alerts_and_panels_ask_for_is_measured(broker: Running, tmp_pat
     until(lambda: consumer.poll(1), "a message")
     consumer.commit(offsets=[TopicPartition("measured", 0, 4)], asynchronous=False)
     consumer.close()
-    asked = "".join((Path(scrape.__file__).parent / "templates" / name).read_text()
+    asked = "".join((Path(monitoring_config.__file__).parent / "templates" / name).read_text()
                     for name in ("rules.yml", "dashboard.yaml"))  # fmt: skip
     names = set(re.findall(r"\bkafka_(?!connect_)\w+_\w+", asked))  # others are of workers
     if not THOROUGH:  # which is asked for once a minute

@@ -19,8 +19,8 @@ from confluent_kafka import Consumer, TopicPartition
 from pyrage import x25519
 
 from lab.dist.__main__ import KAFKA_3, KAFKA_4
-from strongbox.roles.connect.operators import Operators
-from strongbox.roles.connectors.host.change import in_clear
+from strongbox.roles.connect.rest_access import Operators
+from strongbox.roles.connectors.host.reconcile import in_clear
 from strongbox.roles.connectors.plugins import Converter
 from strongbox.roles.messages import signing_keys
 from tests.examples import takes_long

@@ -17,7 +17,7 @@ from strongbox.cli.mirror_copied import Part, _of_workers
 from strongbox.engine import bundler
 from strongbox.roles.connectors import mirrors
 from strongbox.roles.connectors.files import Workers
-from strongbox.roles.connectors.host import change, rest
+from strongbox.roles.connectors.host import reconcile, rest
 from strongbox.roles.connectors.plan import Step, Wanted
 from strongbox.roles.connectors.settings import ConnectorsSettings
 from tests.examples import takes_long
@@ -27,7 +27,7 @@ from tests.speed import HANGS_S, until
 from tests.unit.tls_support import canary
 
 pytestmark = takes_long
-PROGRAM = Path(rest.__file__).parent / "change.py"
+PROGRAM = Path(rest.__file__).parent / "reconcile.py"
 SOURCE = "org.apache.kafka.connect.file.FileStreamSourceConnector"
 SINK = "org.apache.kafka.connect.file.FileStreamSinkConnector"
 
@@ -138,7 +138,7 @@ def test_a_connector_goes_on_where_it_was(declared: Declared, tmp_path: Path) ->
     new = {"name": "lines", "config": wanted["lines"], "initial_state": "STOPPED"}
     declared.worker.ask("/connectors", "POST", new)
     # Workers do not list it at once, so a run may make it again.
-    change.take(rest.Rest(declared.question), Step("create", "lines"), Wanted(wanted))
+    reconcile.take(rest.Rest(declared.question), Step("create", "lines"), Wanted(wanted))
     assert declared.change(**given) == ""
     until(lambda: copy.exists() and copy.read_text() == "two\n", "the second line")
     assert declared.compare(**given)["changes"] == []

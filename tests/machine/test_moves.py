@@ -4,7 +4,7 @@ import json
 import subprocess
 import sys
 
-from strongbox.roles.moves import brokers
+from strongbox.roles.moves import admin_client
 
 
 def test_a_broker_of_kafka_3_keeps_nothing_of_a_run(broker):
@@ -12,14 +12,14 @@ def test_a_broker_of_kafka_3_keeps_nothing_of_a_run(broker):
 
     def run(frames):
         question = json.dumps({"servers": [broker.address], "keystore": "", "password": ""})
-        words = [sys.executable, "-m", "strongbox.roles.common.relay", question]
+        words = [sys.executable, "-m", "strongbox.roles.moves.host.relay", question]
         return subprocess.run(
             words, input=frames, capture_output=True, text=True, check=True
         ).stdout
 
-    relay = brokers.Relay(run, [broker.address])
-    seen = brokers.look(relay)
-    brokers.close(relay, seen, [1])
-    assert brokers.left_over(relay, seen).closed == [1]
-    brokers.close(relay, seen, [1], closed=False)
-    assert brokers.left_over(relay, seen).closed == []
+    relay = admin_client.Relay(run, [broker.address])
+    seen = admin_client.look(relay)
+    admin_client.close(relay, seen, [1])
+    assert admin_client.left_over(relay, seen).closed == [1]
+    admin_client.close(relay, seen, [1], closed=False)
+    assert admin_client.left_over(relay, seen).closed == []

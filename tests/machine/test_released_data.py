@@ -11,8 +11,8 @@ from pathlib import Path
 
 import pytest
 
+from strongbox.roles.custody.key_backups import Records
 from strongbox.roles.custody.protocol import KeyContext
-from strongbox.roles.custody.records import Records
 from strongbox.roles.custody.settings import CustodySettings
 from strongbox.roles.tls import authority, client_bundle, identities, passphrase, stores
 from strongbox.roles.tls.authority import Keyring

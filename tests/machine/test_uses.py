@@ -14,7 +14,7 @@ from pathlib import Path
 from strongbox.roles.access.commands import command
 from strongbox.roles.access.plan import Wanted
 from strongbox.roles.access.settings import Application
-from strongbox.roles.access.uses import Use, needed, of_applications, read
+from strongbox.roles.access.usage import Use, needed, of_applications, read
 from tests.examples import takes_long
 from tests.machine.conftest import free_ports
 from tests.machine.test_access import Java, Ours, ours

@@ -26,7 +26,7 @@ import pytest
 from strongbox.roles.custody.protocol import WrappedKey
 from strongbox.roles.volumes import scripts
 from strongbox.roles.volumes.host.disk import Seen
-from strongbox.roles.volumes.host.look import volumes
+from strongbox.roles.volumes.host.status import volumes
 from strongbox.roles.volumes.names import luks_uuid
 from strongbox.roles.volumes.plan import (
     GIB,

@@ -12,11 +12,11 @@ from types import SimpleNamespace
 import pytest
 
 from strongbox.compliance.cryptoperiods import today
-from strongbox.roles.custody.assets import wrapping_keys
-from strongbox.roles.custody.records import Records
+from strongbox.roles.custody.crypto_assets import wrapping_keys
+from strongbox.roles.custody.key_backups import Records
 from strongbox.roles.custody.settings import CustodySettings
 from strongbox.roles.evidence.model import Outcome
-from strongbox.roles.volumes.assets import luks_keys
+from strongbox.roles.volumes.crypto_assets import luks_keys
 from strongbox.roles.volumes.keys.reencrypt import Reencryption
 from strongbox.roles.volumes.pin import Pin
 from strongbox.roles.volumes.token import Purpose

@@ -12,13 +12,13 @@ from unittest.mock import Mock
 
 import pytest
 
-from strongbox.roles.custody import tried
+from strongbox.roles.custody import drill_log
 from strongbox.roles.custody.age import AgeCustody
-from strongbox.roles.custody.identity import IdentitySource, create
+from strongbox.roles.custody.age_identity import IdentitySource, create
 from strongbox.roles.volumes.files import VolumesHost
-from strongbox.roles.volumes.keys.life import look
+from strongbox.roles.volumes.keys.executor import look
 from strongbox.roles.volumes.keys.plan import Purpose
-from strongbox.roles.volumes.keys.rehearse import untried
+from strongbox.roles.volumes.keys.recovery_drill import untried
 from tests.examples import takes_long
 from tests.fake.conftest import forked_run, ready
 from tests.machine.disks import MakeDisk, etc_of
@@ -175,9 +175,9 @@ def test_whoever_can_open_a_volume_shows_it_before_that_is_needed(controller: Co
     assert controller.header() == before
     assert untried(hosts, 30) == []
     long_ago = datetime.date(2020, 1, 1)
-    tried.note(hosts.records_dir, [holder], volume.keys.name, long_ago)
+    drill_log.note(hosts.records_dir, [holder], volume.keys.name, long_ago)
     assert "since 2020-01-01" in untried(hosts, 30)[0]
-    tried.note(hosts.records_dir, [holder], volume.keys.name, datetime.date(2099, 1, 1))
+    drill_log.note(hosts.records_dir, [holder], volume.keys.name, datetime.date(2099, 1, 1))
     assert "2099-01-01, which is in the future" in untried(hosts, 30)[0]
     # Other commands pass these files over.
     assert volume.records.contexts(volume.keys.cluster)

@@ -14,11 +14,11 @@ import pytest
 
 from strongbox.operator_io.errors import OperatorError
 from strongbox.roles.custody.age import AgeCustody
-from strongbox.roles.custody.identity import IdentitySource, create
-from strongbox.roles.custody.records import Records
+from strongbox.roles.custody.age_identity import IdentitySource, create
+from strongbox.roles.custody.key_backups import Records
 from strongbox.roles.volumes import scripts
 from strongbox.roles.volumes.keys import erase, plan, restore
-from strongbox.roles.volumes.keys.life import VolumeKeys, look
+from strongbox.roles.volumes.keys.executor import VolumeKeys, look
 from strongbox.roles.volumes.keys.plan import Purpose
 from strongbox.roles.volumes.keys.reencrypt import FINISH, Reencryption
 from strongbox.roles.volumes.keys.restore import Remedy

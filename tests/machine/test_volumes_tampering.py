@@ -15,15 +15,15 @@ from pathlib import Path
 import pytest
 
 from strongbox.operator_io.errors import OperatorError
-from strongbox.roles.custody import recovery
-from strongbox.roles.custody.records import Records
+from strongbox.roles.custody import recovery_key
+from strongbox.roles.custody.key_backups import Records
 from strongbox.roles.custody.settings import CustodySettings
-from strongbox.roles.volumes.assets import luks_keys
+from strongbox.roles.volumes.crypto_assets import luks_keys
 from strongbox.roles.volumes.files import VolumeKeys, VolumesHost
 from strongbox.roles.volumes.host.disk import HEAD, Looked
-from strongbox.roles.volumes.host.look import volumes as look_at_disks
+from strongbox.roles.volumes.host.status import volumes as look_at_disks
 from strongbox.roles.volumes.keys import erase, restore, trust
-from strongbox.roles.volumes.keys.life import look
+from strongbox.roles.volumes.keys.executor import look
 from strongbox.roles.volumes.keys.operations import header_deviations, planned
 from strongbox.roles.volumes.keys.reencrypt import Reencryption
 from strongbox.roles.volumes.luks2 import AREA, HEADER
@@ -664,7 +664,7 @@ def test_a_recovery_key_that_was_swapped_before_adoption_is_never_enrolled(host)
     removed_recovery_keyslot(host)
     host.site()
     assert not opens(host.device, STRANGERS)
-    assert opens(host.device, recovery.parse(host.key(Purpose.RECOVERY).decode()).passphrase)
+    assert opens(host.device, recovery_key.parse(host.key(Purpose.RECOVERY).decode()).passphrase)
 
 
 def test_a_retired_recovery_key_does_not_pass_as_the_adopted_one(host, template):

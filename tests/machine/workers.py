@@ -17,7 +17,7 @@ from dataclasses import dataclass, replace
 from pathlib import Path
 from typing import Any
 
-from strongbox.roles.connect.operators import Operators
+from strongbox.roles.connect.rest_access import Operators
 from strongbox.roles.redaction.files import Redactor
 from strongbox.roles.redaction.rules import load
 from strongbox.roles.redaction.settings import RedactionSettings

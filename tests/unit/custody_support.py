@@ -2,9 +2,9 @@
 
 import pytest
 
-from strongbox.roles.custody import identity
+from strongbox.roles.custody import age_identity
 from strongbox.roles.custody.age import AgeCustody
-from strongbox.roles.custody.identity import IdentitySource
+from strongbox.roles.custody.age_identity import IdentitySource
 from strongbox.roles.custody.protocol import KeyContext
 from tests.vault import running
 
@@ -15,7 +15,7 @@ CONTEXT = KeyContext("payments", "kafka1.test", "main", "volume")
 def local(folder, name="operator"):
     """Custody of one recipient, whose identity is in a file."""
     path = folder / f"{name}.age"
-    recipient = identity.create(path)
+    recipient = age_identity.create(path)
     return AgeCustody((recipient,), IdentitySource(file=str(path)))
 
 

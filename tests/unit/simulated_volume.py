@@ -10,9 +10,9 @@ from collections.abc import Callable
 from dataclasses import asdict, dataclass, field
 from typing import Any
 
+from strongbox.roles.custody.key_backups import Records
 from strongbox.roles.custody.protocol import CustodyError, KeyContext, WrappedKey
-from strongbox.roles.custody.records import Records
-from strongbox.roles.volumes.keys.life import Life, VolumeKeys
+from strongbox.roles.volumes.keys.executor import Life, VolumeKeys
 from strongbox.roles.volumes.luks2 import Header, copy_of
 from strongbox.roles.volumes.pin import CIPHER, pin_of
 from strongbox.roles.volumes.scripts import CHANGED, WRONG_KEY, Result

@@ -18,7 +18,8 @@ from hypothesis import strategies as st
 from strongbox.engine import session
 from strongbox.protocol.codec import Reader, table
 from strongbox.protocol.kafka_api import Acl
-from strongbox.roles.access import change, requests, words
+from strongbox.roles.access import acl_format, requests
+from strongbox.roles.access.host import reconcile
 from strongbox.roles.access.plan import (
     PARTS,
     PASSING,
@@ -190,14 +191,14 @@ def test_rights_are_spoken_as_they_are_declared() -> None:
     )]  # fmt: skip
     for text in [*things, "cluster"]:
         for place in ("", " from 10.0.0.1"):
-            acls = words.rights(f"describe,  all {text}{place}", "User:a", True)
-            assert words.spoken(acls) == {"a": [f"All, Describe {text}{place}"]}
-            assert {*words.rights(f"All, Describe {text}{place}", "User:a", True)} == {*acls}
+            acls = acl_format.rights(f"describe,  all {text}{place}", "User:a", True)
+            assert acl_format.spoken(acls) == {"a": [f"All, Describe {text}{place}"]}
+            assert {*acl_format.rights(f"All, Describe {text}{place}", "User:a", True)} == {*acls}
 
 
 @pytest.mark.parametrize("name", ["a", "*", "a/b", "a/*", "*/*", "/b", "/*", "ip:10.0.0.1", "ip:*"])
 def test_whose_quota_it_is(name: str) -> None:
-    assert words.entity_name(words.entity(name)) == name
+    assert acl_format.entity_name(acl_format.entity(name)) == name
 
 
 def test_a_broker_that_does_not_know_its_cluster_is_asked_again(
@@ -211,8 +212,8 @@ def test_a_broker_that_does_not_know_its_cluster_is_asked_again(
             raise said
         return said
 
-    monkeypatch.setattr(change, "first_answer", answer)
-    change.change({}, Wanted())
+    monkeypatch.setattr(reconcile, "first_answer", answer)
+    reconcile.change({}, Wanted())
     assert next(answers, None) is None
 
 
@@ -223,9 +224,9 @@ class Kafka:
         self.found, self.now = found, 0.0
         self.asked: list[int] = []
         self.answers: dict[int, Callable[[], bytes]] = {}
-        monkeypatch.setattr(change, "first_answer", lambda *_: self.found)
-        monkeypatch.setattr(change, "identified", lambda _: self.conversation)
-        monkeypatch.setattr(change, "time", self)
+        monkeypatch.setattr(reconcile, "first_answer", lambda *_: self.found)
+        monkeypatch.setattr(reconcile, "identified", lambda _: self.conversation)
+        monkeypatch.setattr(reconcile, "time", self)
 
     def monotonic(self) -> float:
         return self.now
@@ -280,7 +281,7 @@ def test_many_changes_may_take_longer_than_kafka_to_list_them(
         return of_acls(0)
 
     kafka.answers[CREATE_ACLS] = closed
-    change.change({}, wanted)
+    reconcile.change({}, wanted)
     assert kafka.asked == [CREATE_ACLS] * 3
 
 
@@ -291,7 +292,7 @@ def test_what_is_never_listed_ends_the_run(
     kafka = Kafka(InForce(controller="c"), monkeypatch)
     kafka.answers[CREATE_ACLS] = lambda: of_acls(code)
     with pytest.raises(ValueError, match=re.escape(f"a minute: + billing: Read topic a{why}")):
-        change.change({}, Wanted(acls=frozenset({right("a")})))
+        reconcile.change({}, Wanted(acls=frozenset({right("a")})))
 
 
 CREATE_TOPICS = 19
@@ -326,11 +327,11 @@ def test_partitions_are_made_as_fast_as_kafka_lets_brokers(monkeypatch: pytest.M
         return of_topics(0, b=0)
 
     kafka.answers[CREATE_TOPICS] = some
-    assert change.compare({}, wanted)["refused"] == []
+    assert reconcile.compare({}, wanted)["refused"] == []
     assert (kafka.asked, kafka.now) == ([CREATE_TOPICS], 0)
     kafka.found = InForce(controller="c")
     kafka.answers[CREATE_TOPICS] = some
-    change.change({}, wanted)
+    reconcile.change({}, wanted)
     assert kafka.asked == [CREATE_TOPICS] * 4
 
 
@@ -346,10 +347,10 @@ def test_partitions_are_made_as_fast_as_kafka_lets_brokers(monkeypatch: pytest.M
     ],
 )
 def test_how_long_partitions_take_is_told(of: dict[str, float], rate: float) -> None:
-    quotas = {words.entity(name): {"controller_mutation_rate": at} for name, at in of.items()}
+    quotas = {acl_format.entity(name): {"controller_mutation_rate": at} for name, at in of.items()}
     found = InForce({"old": Existing([[1]] * 100), "more": Existing([[1]] * 50)}, quotas=quotas)
     wanted = Wanted({"new": Topic(800), "more": Topic(350)}, delete=frozenset({"old"}))
-    lasts_s = change.lasts_s(found, wanted, plan(found, wanted))
+    lasts_s = reconcile.lasts_s(found, wanted, plan(found, wanted))
     assert lasts_s == (1200 / rate if rate else 0)
 
 
@@ -359,7 +360,7 @@ def test_no_request_is_larger_than_controllers_take() -> None:
     found = InForce({"old": Existing([[1]]), "other": Existing([[1]])})
     wanted = Wanted(new | {"large": Topic(50_000), "old": Topic(40_000), "other": Topic(8000)})
     sizes: dict[int, list[int]] = {}
-    for step in change.steps(found, plan(found, wanted), dry=False):
+    for step in reconcile.steps(found, plan(found, wanted), dry=False):
         reader = Reader(step.frame[8 + 2 + len("strongbox") + 1 :], flexible=True)
         topics = reader.value(table(step.api.asks))["topics"]
         sizes.setdefault(step.api.key, []).append(
@@ -383,7 +384,7 @@ def test_nothing_goes_when_what_replaces_it_was_refused(
     )
     kafka = Kafka(found, monkeypatch)
     kafka.answers[CREATE_ACLS] = lambda: of_acls(code)
-    change.send({}, found, plan(found, wanted), dry=False)
+    reconcile.send({}, found, plan(found, wanted), dry=False)
     assert kafka.asked == [CREATE_ACLS]
 
 
@@ -393,7 +394,7 @@ def test_a_right_never_stands_without_its_exceptions() -> None:
     gone = plan(InForce(acls=frozenset(acls)), Wanted(complete=frozenset({"rights"})))
 
     def sent(changes: Changes) -> list[Sequence[Acl]]:
-        return [step.rights for step in change.steps(InForce(), changes, dry=False)]
+        return [step.rights for step in reconcile.steps(InForce(), changes, dry=False)]
 
     assert sent(declared) == [[acls[1]], [acls[0]]]
     assert sent(gone) == [[acls[0]], [acls[1]]]
@@ -420,5 +421,5 @@ def test_a_run_that_has_ended_changes_nothing_more(
 
         kafka.answers[CREATE_ACLS] = ended
         with pytest.raises(SystemExit, match="the run that started this change has ended"):
-            change.change({}, Wanted(acls=frozenset({right("a")})), holder)
+            reconcile.change({}, Wanted(acls=frozenset({right("a")})), holder)
     assert kafka.asked == [CREATE_ACLS]

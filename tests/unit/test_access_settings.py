@@ -9,7 +9,7 @@ import pytest
 from strongbox.declared.cluster import Cluster, Declared, load
 from strongbox.engine.settings import SettingsError
 from strongbox.protocol.kafka_api import OPERATIONS, Acl
-from strongbox.roles.access import words
+from strongbox.roles.access import acl_format
 from strongbox.roles.access.settings import AccessSettings
 from strongbox.site.access import wanted
 
@@ -74,7 +74,7 @@ def test_blanks_around_a_name_are_not_taken_for_a_part_of_it() -> None:
     names = {(item.name, item.pattern) for item in declared.rights["billing"].rights("billing")}
     assert names == {("orders", "LITERAL"), ("nightly", "LITERAL"), ("t-", "PREFIXED")}
     assert declared.delete_topics == ("bills", "old")
-    assert words.entity("billing/etl ") == words.entity("billing/etl")
+    assert acl_format.entity("billing/etl ") == acl_format.entity("billing/etl")
 
 
 @pytest.mark.parametrize(
@@ -184,8 +184,8 @@ def test_the_rest_is_said_in_kafka_s_words() -> None:
     ],
 )
 def test_a_right_may_be_written_as_kafka_acls_lists_it(listed: str, meant: str) -> None:
-    found = words.rights(listed, "User:a", True)
-    assert found == words.rights(meant, "User:a", True)
+    found = acl_format.rights(listed, "User:a", True)
+    assert found == acl_format.rights(meant, "User:a", True)
     assert all(acl.operation in OPERATIONS for acl in found)
 
 
@@ -199,7 +199,7 @@ def test_a_right_may_be_written_as_kafka_acls_lists_it(listed: str, meant: str) 
     ],
 )
 def test_an_address_is_written_as_java_does(declared: str, compared: str) -> None:
-    (acl,) = words.rights(f"All topic a from {declared}", "User:a", False)
+    (acl,) = acl_format.rights(f"All topic a from {declared}", "User:a", False)
     assert acl.host == compared
 
 

@@ -5,7 +5,7 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from strongbox.roles.access.settings import Application
-from strongbox.roles.access.uses import Use, needed, of_applications, read, refused
+from strongbox.roles.access.usage import Use, needed, of_applications, read, refused
 
 WORDS = st.text(st.characters(exclude_categories=("Cs",)), max_size=5)
 

@@ -25,10 +25,9 @@ from strongbox.protocol.kafka_api import (
 )
 from strongbox.roles.adoption.plan import Phase, Standing, configured, goal, present, weaker
 from strongbox.roles.migration.plan import Phase as Migration
-from strongbox.roles.moves import brokers
-from strongbox.roles.moves import reach as reaching
-from strongbox.roles.moves.brokers import Seen
-from strongbox.roles.moves.outlook import Wanted
+from strongbox.roles.moves import admin_client, connectivity
+from strongbox.roles.moves.admin_client import Seen
+from strongbox.roles.moves.move_assessment import Wanted
 from strongbox.roles.moves.plan import Copies, Name
 from strongbox.site import adoption, site
 from strongbox.site.evidence import properties
@@ -325,16 +324,16 @@ def test_brokers_that_delete_no_topics_are_told_before_one_is_made(
     def answer(frame: bytes) -> bytes:
         asked.append(struct.unpack_from(">h", frame)[0])
         if asked[-1] == DELETE:
-            return answered(reaching._DELETE, [(TRIED, 73)])
+            return answered(connectivity._DELETE, [(TRIED, 73)])
         if asked[-1] == METADATA:
             states = [PartitionState(topic, 0, 1, [1], [1]) for topic in left]
             return cluster_answer(Metadata({1: "old1:9092"}, 1, states))
-        return answered(brokers._REASSIGN, 0, None, [])
+        return answered(admin_client._REASSIGN, 0, None, [])
 
     relay = SimpleNamespace(to=lambda _: answer)
-    monkeypatch.setattr(reaching, "look", lambda _: replace(seen({}, {}), tries=left))
+    monkeypatch.setattr(connectivity, "look", lambda _: replace(seen({}, {}), tries=left))
     with pytest.raises(FrameError, match=r"set delete.topic.enable=true on the old brokers"):
-        [*reaching.reach(relay, Wanted({}))]  # type: ignore[arg-type]
+        [*connectivity.reach(relay, Wanted({}))]  # type: ignore[arg-type]
     assert asked[-1] == DELETE and CREATE not in asked
 
 
@@ -347,7 +346,7 @@ def test_topics_that_brokers_do_not_show_are_not_left_behind(
     disks = [Folder("/data", 0, 0, {("orders", 0): 1, (f"{TRIED}1", 0): 0})]
     known = replace(found, tries={f"{TRIED}1": True}, folders={1: disks})
     monkeypatch.setattr(adoption, "look", lambda _: known)
-    relay = brokers.Relay(str, [])
+    relay = admin_client.Relay(str, [])
     assert adoption._look(relay, False) is known
     disks.append(Folder("/more", 0, 0, {("salaries", 3): 1}))
     what = (

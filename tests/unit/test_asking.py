@@ -17,7 +17,7 @@ from strongbox.engine.host.text_files import properties
 from strongbox.engine.probes import Answer, Untold
 from strongbox.roles import common
 from strongbox.roles.hardening.host.kernel import Kernel, in_force, kernel
-from strongbox.roles.hardening.host.loose import loose
+from strongbox.roles.hardening.host.permissions import loose
 from tests.unit.test_common_readings import question as in_shell
 
 ROLES = Path(common.__file__).parents[1]

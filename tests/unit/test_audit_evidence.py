@@ -12,14 +12,14 @@ import pytest
 from strongbox.compliance.checks import CouldNotLook
 from strongbox.engine import fact_cache
 from strongbox.roles.audit import evidence
-from strongbox.roles.audit.host import arrival
-from strongbox.roles.audit.host.arrival import Trail, arrives, trail
+from strongbox.roles.audit.host import log_status
 from strongbox.roles.audit.host.chain import Checked, Server
-from strongbox.roles.audit.host.entries import compiled, redacted
 from strongbox.roles.audit.host.events import Loss
-from strongbox.roles.audit.host.sender import sends
+from strongbox.roles.audit.host.forwarder_status import sends
+from strongbox.roles.audit.host.journal_entries import compiled, redacted
+from strongbox.roles.audit.host.log_status import Trail, arrives, trail
 from strongbox.roles.audit.host.writer import Chain
-from strongbox.roles.audit.part import Audit
+from strongbox.roles.audit.role import Audit
 from strongbox.roles.audit.settings import AuditSettings
 from strongbox.roles.redaction.rules import load
 
@@ -128,7 +128,7 @@ def host(tmp_path, monkeypatch):
             told = {"arrived": {}, "reason": "refused"}
         places.write_text(json.dumps(told))
 
-    monkeypatch.setattr(arrival.syslog, "syslog", log)
+    monkeypatch.setattr(log_status.syslog, "syslog", log)
     log(0, "one")
     log(0, "two")
     config = tmp_path / "config"
@@ -153,13 +153,13 @@ def test_a_host_tells_what_waits(host):
     config.write_text(json.dumps(told))
     assert trail(host.config, {}, 0).waits_s == 0
     host.arrives = False
-    arrival.syslog.syslog(0, "three")
+    log_status.syslog.syslog(0, "three")
     assert trail(host.config, {}, 0).waits_s > 1e9 and trail(host.config, {}, 0).reason == "refused"
 
 
 def test_a_host_whose_journal_is_not_read_is_reported(host, monkeypatch):
-    monkeypatch.setattr(arrival.syslog, "syslog", lambda *_: None)
-    monkeypatch.setattr(arrival, "_LOGS_S", 0)
+    monkeypatch.setattr(log_status.syslog, "syslog", lambda *_: None)
+    monkeypatch.setattr(log_status, "_LOGS_S", 0)
     assert "produced no audit event" in trail(host.config, {}, 0).unlogged
 
 
@@ -183,7 +183,7 @@ def test_a_report_compares_the_chain_with_the_report_before(host, monkeypatch, c
     assert "were not compared with a checkpoint" in before[0]
     (file,) = host.own.glob("audit-*")
     edit(file, change)
-    monkeypatch.setattr(arrival, "_log_line", lambda *_: ("", 1))
+    monkeypatch.setattr(log_status, "_log_line", lambda *_: ("", 1))
     found = results(monkeypatch, lambda *asked: trail(host.config, *asked), before=before)
     chain = found["audit.chain"]
     assert [said in line for line in chain.wrong] == ([True] if said else [])
@@ -198,7 +198,7 @@ def service(host, tmp_path, monkeypatch):
     told = json.loads(config.read_text())
     told["folders"]["kafka"] = str(folder)
     config.write_text(json.dumps(told))
-    monkeypatch.setattr(arrival, "_uptime_s", lambda _: 50 * 86_400)
+    monkeypatch.setattr(log_status, "_uptime_s", lambda _: 50 * 86_400)
     return folder
 
 
@@ -256,7 +256,7 @@ def test_a_log_must_contain_its_checkpoint_until_that_expires(
     host.time = int(time.time() - age_days * 86_400) * 1000
     before = [str(results(monkeypatch, trail(host.config, {}, 0))["audit.chain"].seen)]
     change(host.own)
-    monkeypatch.setattr(arrival, "_log_line", lambda *_: ("", 1))
+    monkeypatch.setattr(log_status, "_log_line", lambda *_: ("", 1))
     found = results(monkeypatch, lambda *asked: trail(host.config, *asked), before=before)
     said = "kafka1 host: the log no longer contains event 3"
     assert [said in line for line in found["audit.chain"].wrong] == [True] * is_wrong
@@ -274,11 +274,11 @@ def test_a_closed_volume_is_unknown_so_that_its_checkpoints_stay(host, monkeypat
 def test_a_file_without_events_does_not_pass_for_old_ones(host, monkeypatch, content):
     rewrite(host.own)
     (host.own / "audit-20200101T000000Z.jsonl").write_bytes(content)
-    monkeypatch.setattr(arrival, "_log_line", lambda *_: ("", 1))
+    monkeypatch.setattr(log_status, "_log_line", lambda *_: ("", 1))
     assert "audit.kept" in judged(monkeypatch, trail(host.config, {}, 0))
 
 
 def test_redaction_never_takes_a_test_line_for_a_card_number():
     rules = [compiled(rule.pattern) for rule in load()]
-    marks = {arrival.new_mark() for _ in range(20_000)}
+    marks = {log_status.new_mark() for _ in range(20_000)}
     assert len(marks) == 20_000 and all(redacted(mark, rules) == mark for mark in marks)

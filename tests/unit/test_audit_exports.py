@@ -12,9 +12,9 @@ from rich.console import Console
 
 from strongbox.cli.audit import audit
 from strongbox.cli.command import table
-from strongbox.roles.audit import records
+from strongbox.roles.audit import event_format
 from strongbox.roles.audit.host import search
-from strongbox.roles.audit.host.entries import record
+from strongbox.roles.audit.host.journal_entries import record
 from strongbox.roles.audit.host.writer import Chain
 from tests.unit.test_audit_journal import SSH, entry
 from tests.unit.test_audit_records import FILE, LINES
@@ -168,7 +168,7 @@ def test_restarts_forks_and_repeated_numbers_are_found(run, tmp_path, lines, sai
     assert code == 2 and said in output
     (tmp_path / "export").rename(tmp_path / FILE.name)
     (server,) = search.check_folders([str(tmp_path)]).servers
-    assert said in "".join(records.breaks(server))
+    assert said in "".join(event_format.breaks(server))
 
 
 @pytest.mark.parametrize(

@@ -12,7 +12,7 @@ from strongbox.engine.bundler import program
 from strongbox.engine.settings import SettingsError
 from strongbox.roles.audit import files
 from strongbox.roles.audit.files import AuditHost
-from strongbox.roles.audit.part import Audit
+from strongbox.roles.audit.role import Audit
 from strongbox.roles.audit.settings import AuditSettings
 from strongbox.roles.tls import leaf, stores
 from strongbox.site import parts, site
@@ -119,7 +119,7 @@ def test_the_forwarder_sees_only_its_part_of_the_service_folder(service, setting
     assert re.findall(r"^Bind\w*Paths=(.*)", unit, re.MULTILINE) == visible
 
 
-@pytest.mark.parametrize("name", ["arrival", "forward", "keep", "search"])
+@pytest.mark.parametrize("name", ["log_status", "forward", "retention", "search"])
 def test_no_two_modules_of_a_program_define_the_same_name(name):
     body = ast.parse(program(Path(files.__file__).parent / f"host/{name}.py")).body
     names = [node.name for node in body if isinstance(node, ast.FunctionDef | ast.ClassDef)]

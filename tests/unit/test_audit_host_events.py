@@ -12,11 +12,11 @@ import pytest
 
 from strongbox.engine import session
 from strongbox.protocol.run_name import named_run
-from strongbox.roles.audit import records
+from strongbox.roles.audit import event_format
 from strongbox.roles.audit.host import journal
-from strongbox.roles.audit.host.entries import DROPPED, compiled, record
+from strongbox.roles.audit.host.journal_entries import DROPPED, compiled, record
+from strongbox.roles.audit.host.log_files import name_at, tidy, unsent
 from strongbox.roles.audit.host.search import Wanted, check_folders, search
-from strongbox.roles.audit.host.trail import name_at, tidy, unsent
 from strongbox.roles.audit.host.writer import Chain
 from strongbox.roles.redaction.rules import load
 from tests.speed import HANGS_S
@@ -84,7 +84,7 @@ def test_a_user_speaks_only_for_itself(tmp_path, forged):
     (line,) = logged(tmp_path, forged | {"_UID": "12345"})
     made = json.loads(line)
     assert made["class_uid"] in (0, 1007) and made["unmapped"]["uid"] == 12345
-    assert records.rows([line])[0].who.split()[-1] == MALLORY
+    assert event_format.rows([line])[0].who.split()[-1] == MALLORY
 
 
 def test_sudo_is_recognised_under_another_name():
@@ -122,7 +122,7 @@ def test_a_long_command_is_one_event_without_its_secret(split):
 def test_accounts_with_a_domain_are_named_and_text_is_still_redacted(tmp_path):
     command = ran("/bin/mail bob@example.com", user=ANNA, target="svc@corp.example.com")
     lines = logged(tmp_path, entry(LOGIN.replace("alice", ANNA)), command | {"_UID": "1001"})
-    assert [(row.who, row.what) for row in records.rows(lines)] == [
+    assert [(row.who, row.what) for row in event_format.rows(lines)] == [
         (ANNA, "logged in"),
         (ANNA, "ran /bin/mail ******** as svc@corp.example.com"),
     ]
@@ -136,7 +136,7 @@ def test_the_commands_of_a_run_name_its_operator_and_deploy(tmp_path):
         ran("/bin/sh -c 'systemctl restart kafka'", user="deploy"),
         ran("/bin/ls", user="deploy", session="8"),
     )
-    rows = records.rows(lines)
+    rows = event_format.rows(lines)
     assert [row.who for row in rows] == [f"{ANNA} as deploy", f"{ANNA} as deploy", "deploy"]
     assert rows[1].what.startswith("site.py: ran /bin/sh -c 'systemctl restart")
     assert Wanted(who="anna*", what="*restart kafka*").has(json.loads(lines[1]))
@@ -175,7 +175,7 @@ def test_each_class_has_the_attributes_that_ocsf_gives_it(tmp_path):
         3002: {"actor", "device", "dst_endpoint"},
         6002: {"activity_name", "app", "device"},
     }
-    assert {row.server for row in records.rows(lines)} == {"kafka-1.test"}
+    assert {row.server for row in event_format.rows(lines)} == {"kafka-1.test"}
     assert [it.name for it in check_folders([str(tmp_path)]).servers] == ["kafka-1.test host"]
 
 

@@ -11,10 +11,10 @@ from pathlib import Path
 import pytest
 
 from strongbox.engine.bundler import program
-from strongbox.roles.audit.host import entries, journal, keep
-from strongbox.roles.audit.host.entries import DROPPED, STARTED, record, redacted
+from strongbox.roles.audit.host import journal, journal_entries, retention
 from strongbox.roles.audit.host.journal import gathered
-from strongbox.roles.audit.host.trail import begun, last_line, names, tidy, unsent
+from strongbox.roles.audit.host.journal_entries import DROPPED, STARTED, record, redacted
+from strongbox.roles.audit.host.log_files import begun, last_line, names, tidy, unsent
 from strongbox.roles.audit.host.writer import Chain
 from strongbox.roles.redaction.rules import load, marked
 
@@ -205,14 +205,14 @@ def test_secrets_are_masked_before_they_are_json():
 
 def test_the_rules_hide_as_much_with_an_older_python(monkeypatch):
     def older(pattern, flags=0):
-        if entries._POSSESSIVE.search(pattern):
+        if journal_entries._POSSESSIVE.search(pattern):
             raise re.error("multiple repeat")
         return compile_(pattern, flags)
 
     rules, compile_ = load(), re.compile
     monkeypatch.setattr(journal.re, "compile", older)
     for rule in rules:
-        pattern = entries.compiled(rule.pattern)
+        pattern = journal_entries.compiled(rule.pattern)
         for example in rule.hides:
             text, secrets = marked(example)
             assert not any(secret in redacted(text, [pattern]) for secret in secrets), rule.name
@@ -281,14 +281,14 @@ def test_prometheus_is_told_how_long_records_wait(tmp_path, monkeypatch):
         "metrics": str(tmp_path / "audit.prom"),
     }  # fmt: skip
     (tmp_path / "config").write_text(json.dumps(config))
-    subprocess.run([sys.executable, "-I", "-c", program(Path(keep.__file__)), tmp_path / "config"],
+    subprocess.run([sys.executable, "-I", "-c", program(Path(retention.__file__)), tmp_path / "config"],
                    check=True)  # fmt: skip
     told = dict(line.split() for line in (tmp_path / "audit.prom").read_text().splitlines())
     assert told.keys() == {
         'strongbox_audit_waiting_seconds{of="kafka"}',
         'strongbox_audit_silent_periods{of="kafka"}',
     }
-    assert keep.told(config).splitlines() == [
+    assert retention.told(config).splitlines() == [
         'strongbox_audit_silent_periods{of="kafka"} 3.00',
         'strongbox_audit_waiting_seconds{of="kafka"} 1000',
     ]

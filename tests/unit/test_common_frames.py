@@ -22,7 +22,7 @@ from strongbox.protocol.kafka_api import (
 from strongbox.protocol.zookeeper_api import Grant
 from strongbox.roles.access import requests
 from strongbox.roles.access.requests import Step
-from strongbox.roles.moves import brokers
+from strongbox.roles.moves import admin_client
 from tests.examples import examples
 
 NOT_ASKED = -(2**31)
@@ -121,7 +121,7 @@ CLUSTERS = st.builds(
 RECORDED = json.loads((Path(__file__).parents[1] / "data/answers.json").read_text())
 APIS = {
     name.strip("_"): item
-    for module in (kafka_api, requests, brokers)
+    for module in (kafka_api, requests, admin_client)
     for name, item in vars(module).items()
     if isinstance(item, Api)
 }

@@ -12,11 +12,11 @@ import vermin
 
 import strongbox
 from strongbox.engine.bundler import program
-from strongbox.roles.access import change
-from strongbox.roles.common import relay
-from strongbox.roles.custody.custodian import modules
-from strongbox.roles.evidence import probes
-from strongbox.roles.kafka import ask_brokers, set_users
+from strongbox.roles.access.host import reconcile
+from strongbox.roles.custody.backend import modules
+from strongbox.roles.evidence import host
+from strongbox.roles.kafka.host import partition_state, scram_users
+from strongbox.roles.moves.host import relay
 from strongbox.roles.tls import check_client
 from strongbox.roles.volumes.boot import key_service, try_identity
 from strongbox.roles.volumes.boot.files import PIN_MODULES
@@ -24,12 +24,12 @@ from strongbox.services.host import quorum_admin, zookeeper_admin
 from tests.speed import HANGS_S
 
 PROGRAMS = [
-    *(path for path in Path(probes.__file__).parent.glob("*.py") if path.name != "__init__.py"),
-    Path(ask_brokers.__file__),
+    *(path for path in Path(host.__file__).parent.glob("*.py") if path.name != "__init__.py"),
+    Path(partition_state.__file__),
     Path(quorum_admin.__file__),
     Path(zookeeper_admin.__file__),
-    Path(set_users.__file__),
-    Path(change.__file__),
+    Path(scram_users.__file__),
+    Path(reconcile.__file__),
 ]
 OLDEST = (3, 9)
 MOST_BYTES = 128 * 1024  # of one argument, on Linux

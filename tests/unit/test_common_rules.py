@@ -5,9 +5,9 @@ import socket
 
 import pytest
 
-from strongbox.roles.common.host import rules as host
-from strongbox.roles.common.host.rules import Rules, closed, rules, unread
-from strongbox.roles.common.rules import refusals
+from strongbox.roles.common.host import policy
+from strongbox.roles.common.host.policy import Rules, closed, rules, unread
+from strongbox.roles.common.host_policy import refusals
 
 # What firewalld 1.3 says of zones.
 ZONES = """\
@@ -53,7 +53,7 @@ def tool(tmp_path, monkeypatch):
 
 
 def test_ports_that_firewalld_lets_nobody_reach(tool, tmp_path, monkeypatch):
-    monkeypatch.setattr(host, "_FIREWALLD", (tmp_path / "etc", tmp_path / "lib"))
+    monkeypatch.setattr(policy, "_FIREWALLD", (tmp_path / "etc", tmp_path / "lib"))
     for folder, name, port in (("lib", "cockpit", 9090), ("lib", "own", 1), ("etc", "own", 9096)):
         (tmp_path / folder / "services").mkdir(parents=True, exist_ok=True)
         (tmp_path / folder / f"services/{name}.xml").write_text(
@@ -75,9 +75,9 @@ def test_ports_that_firewalld_lets_nobody_reach(tool, tmp_path, monkeypatch):
 
 
 def test_what_a_service_does_already_is_not_refused(tool, tmp_path, monkeypatch):
-    monkeypatch.setattr(host, "_FIREWALLD", (tmp_path, tmp_path))
-    monkeypatch.setattr(host, "_FAPOLICYD", tmp_path)
-    monkeypatch.setattr(host, "_FIPS", tmp_path / "fips")
+    monkeypatch.setattr(policy, "_FIREWALLD", (tmp_path, tmp_path))
+    monkeypatch.setattr(policy, "_FAPOLICYD", tmp_path)
+    monkeypatch.setattr(policy, "_FIPS", tmp_path / "fips")
     (tmp_path / "fips").write_text("1\n")
     tool("firewall-cmd", ZONES.format(space=" ", target="default"))
     tool("systemctl")
@@ -91,7 +91,7 @@ def test_what_a_service_does_already_is_not_refused(tool, tmp_path, monkeypatch)
 
 def test_folders_that_fapolicyd_lets_no_service_read(tool, tmp_path, monkeypatch):
     folders = ["/opt/strongbox", "/srv/strongbox"]
-    monkeypatch.setattr(host, "_FAPOLICYD", tmp_path / "fapolicyd")
+    monkeypatch.setattr(policy, "_FAPOLICYD", tmp_path / "fapolicyd")
     tool("systemctl")
     assert unread(folders) == []
     (tmp_path / "fapolicyd").mkdir()
@@ -111,7 +111,7 @@ def test_folders_that_fapolicyd_lets_no_service_read(tool, tmp_path, monkeypatch
 def test_what_the_kernel_enforces(tool, tmp_path, monkeypatch):
     tool("systemctl", status=3)
     for name, path in (("_SELINUX", tmp_path), ("_FIPS", tmp_path / "fips")):
-        monkeypatch.setattr(host, name, path)
+        monkeypatch.setattr(policy, name, path)
     assert rules([], [], "kafka") == Rules()
     (tmp_path / "booleans").mkdir()
     (tmp_path / "fips").write_text("1\n")
@@ -141,8 +141,8 @@ def test_each_is_refused_with_its_remedy():
 
 def test_forbidden_user_namespaces(tool, tmp_path, monkeypatch):
     tool("systemctl", status=3)
-    monkeypatch.setattr(host, "_USER_NAMESPACES", tmp_path / "most")
-    monkeypatch.setattr(host, "_UNITS", tmp_path)
+    monkeypatch.setattr(policy, "_USER_NAMESPACES", tmp_path / "most")
+    monkeypatch.setattr(policy, "_UNITS", tmp_path)
     (tmp_path / "most").write_text("64\n")
     assert rules([], [], "kafka") == Rules()
     (tmp_path / "most").write_text("0\n")

@@ -9,8 +9,8 @@ import pytest
 from strongbox.declared.cluster import Declared, load
 from strongbox.engine.settings import CommonSettings, SettingsError
 from strongbox.roles.connect.files import ConnectHost, Worker, started_with, wanted
-from strongbox.roles.connect.operators import OUTDATED, Operators, lift_command, revoke_command
 from strongbox.roles.connect.plan import gate
+from strongbox.roles.connect.rest_access import OUTDATED, Operators, lift_command, revoke_command
 from strongbox.roles.connect.settings import ConnectSettings
 from strongbox.roles.tls.stores import StoreType, paths
 from tests.unit.host_files import LOG, properties, written

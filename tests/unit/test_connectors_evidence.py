@@ -5,7 +5,7 @@ import json
 import pytest
 
 from strongbox.roles.connectors.host import rest as workers
-from strongbox.roles.connectors.host.change import compare, deviations, in_clear, judged
+from strongbox.roles.connectors.host.reconcile import compare, deviations, in_clear, judged
 from strongbox.roles.connectors.plan import Wanted
 from tests.unit.tls_support import canary
 

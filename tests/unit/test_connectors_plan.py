@@ -9,7 +9,7 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from strongbox.roles.connectors.host import keep
+from strongbox.roles.connectors.host import secret_files
 from strongbox.roles.connectors.plan import (
     Part,
     Seen,
@@ -145,30 +145,35 @@ def test_no_worker_has_other_secrets_under_the_number(workers):
 def test_secrets_wait_for_their_volume(tmp_path, monkeypatch):
     monkeypatch.setattr("sys.stdin", io.StringIO('{"files": {}}'))
     with pytest.raises(SystemExit, match=r"deploys/unlock\.py if the volumes are locked"):
-        keep.main("look", str(tmp_path / "secrets"), "root")
+        secret_files.main("look", str(tmp_path / "secrets"), "root")
 
 
 def test_secrets_are_kept_for_workers_alone(tmp_path):
     secret = canary()
     files = {"shop-db": {"database.password": secret}}
     gid = os.getgid()
-    keep.write(tmp_path, gid, {"shop-db": 1}, files)
-    keep.write(tmp_path, gid, {"shop-db": 1}, files)  # by a run after one that was killed
+    secret_files.write(tmp_path, gid, {"shop-db": 1}, files)
+    secret_files.write(tmp_path, gid, {"shop-db": 1}, files)  # by a run after one that was killed
     file = tmp_path / "shop-db/1/database.password"
     assert file.read_text() == secret
     modes = [
         stat.S_IMODE(path.stat().st_mode) for path in (file, file.parent, tmp_path / "shop-db")
     ]
     assert modes == [0o640, 0o750, 0o750]
-    assert keep.look(tmp_path, files) == {"shop-db": {"all": [1], "same": [1]}}
-    assert keep.look(tmp_path, {"new": {}}) == {"new": {"all": [], "same": []}}
+    assert secret_files.look(tmp_path, files) == {"shop-db": {"all": [1], "same": [1]}}
+    assert secret_files.look(tmp_path, {"new": {}}) == {"new": {"all": [], "same": []}}
     with pytest.raises(SystemExit, match="was written with different secrets"):
-        keep.write(tmp_path, gid, {"shop-db": 1}, {"shop-db": {"database.password": "other"}})
+        secret_files.write(
+            tmp_path, gid, {"shop-db": 1}, {"shop-db": {"database.password": "other"}}
+        )
 
     (tmp_path / "shop-db/.2").mkdir()  # of a run that was killed
-    keep.write(tmp_path, gid, {"shop-db": 2}, {"shop-db": {"database.password": "new"}})
-    assert keep.held(tmp_path, ["shop-db", "b"], "database.password") == {"shop-db": "new"}
-    keep.write(tmp_path, gid, {"other": 1}, {"other": {"a": "b"}})
-    assert keep.old(tmp_path, {"shop-db": 2}, ["other"]) == [tmp_path / "shop-db/1"]
-    assert keep.old(tmp_path, {"shop-db": 1}, []) == [tmp_path / "other", tmp_path / "shop-db/2"]
-    assert json.dumps(keep.look(tmp_path, files))
+    secret_files.write(tmp_path, gid, {"shop-db": 2}, {"shop-db": {"database.password": "new"}})
+    assert secret_files.held(tmp_path, ["shop-db", "b"], "database.password") == {"shop-db": "new"}
+    secret_files.write(tmp_path, gid, {"other": 1}, {"other": {"a": "b"}})
+    assert secret_files.old(tmp_path, {"shop-db": 2}, ["other"]) == [tmp_path / "shop-db/1"]
+    assert secret_files.old(tmp_path, {"shop-db": 1}, []) == [
+        tmp_path / "other",
+        tmp_path / "shop-db/2",
+    ]
+    assert json.dumps(secret_files.look(tmp_path, files))

@@ -12,7 +12,7 @@ from strongbox.engine.settings import SettingsError
 from strongbox.roles import common
 from strongbox.roles.connectors import mirrors
 from strongbox.roles.connectors.files import Workers, rights
-from strongbox.roles.connectors.host import keep
+from strongbox.roles.connectors.host import secret_files
 from strongbox.roles.connectors.host.rest import kept_secrets
 from strongbox.roles.connectors.settings import OF_CLIENTS, ConnectorsSettings
 from strongbox.site.connectors import places
@@ -258,9 +258,9 @@ def test_a_secret_file_arrives_unchanged(tmp_path, content, arrives):
         item = declared(secrets={"database.sslkey": source | {"as_file": True}})
         read = {key: it.reveal() for key, it in item.read_secrets("shop-db").items()}
         sent = json.loads(json.dumps({"shop-db": read}).encode())
-        keep.write(tmp_path, 0, {"shop-db": number}, sent)
+        secret_files.write(tmp_path, 0, {"shop-db": number}, sent)
         assert (tmp_path / f"shop-db/{number}/database.sslkey").read_bytes() == (arrives or content)
-        assert number in keep.look(tmp_path, sent)["shop-db"]["same"]
+        assert number in secret_files.look(tmp_path, sent)["shop-db"]["same"]
         assert read["database.sslkey"] in kept_secrets(str(tmp_path))
 
 

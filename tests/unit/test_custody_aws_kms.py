@@ -11,8 +11,8 @@ from botocore.stub import Stubber
 
 from strongbox.roles.custody import aws_kms
 from strongbox.roles.custody.aws_kms import AwsKmsCustody
+from strongbox.roles.custody.mute_aws_logs import quiet
 from strongbox.roles.custody.protocol import CustodyAway, CustodyError, WrappedKey
-from strongbox.roles.custody.quiet_logs import quiet
 from tests.speed import nobody
 
 from .custody_support import CONTEXT, made_kms_key

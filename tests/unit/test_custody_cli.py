@@ -14,12 +14,12 @@ from moto.server import ThreadedMotoServer
 
 from strongbox.cli import command, main
 from strongbox.declared.cluster import Declared, load
-from strongbox.roles.custody import identity, recovery
+from strongbox.roles.custody import age_identity, recovery_key
 from strongbox.roles.custody.age import AgeCustody
+from strongbox.roles.custody.age_identity import IdentitySource
 from strongbox.roles.custody.aws_kms import AwsKmsCustody
-from strongbox.roles.custody.identity import IdentitySource
+from strongbox.roles.custody.key_backups import Records
 from strongbox.roles.custody.protocol import KeyContext
-from strongbox.roles.custody.records import Records
 from tests.kmip import Platform
 from tests.speed import HANGS_S
 from tests.vault import ROOT
@@ -79,7 +79,7 @@ class Site:
 @pytest.fixture
 def site(tmp_path, monkeypatch):
     monkeypatch.chdir(tmp_path)
-    recipient = identity.create(tmp_path / "anna.age")
+    recipient = age_identity.create(tmp_path / "anna.age")
     made = Site(tmp_path, {"custody_recipients": [recipient], "custody_identity_file": "anna.age"})
     made.write()
     # The package has the command of that name, not the module.
@@ -93,7 +93,7 @@ def test_init_needs_no_inventory(site):
     assert result.exit_code == 0, result.output
     path = site.folder / "ben.age"
     assert path.stat().st_mode & 0o777 == 0o600
-    (recipient,) = identity.read(IdentitySource(file=str(path))).recipients
+    (recipient,) = age_identity.read(IdentitySource(file=str(path))).recipients
     assert f'custody_recipients = ["{recipient}"]' in result.output
     assert 'custody_identity_file = "ben.age"' in result.output
     assert "AGE-SECRET-KEY" not in result.output
@@ -129,11 +129,11 @@ def test_init_never_overwrites(site):
 
 def test_show(site):
     records = Records("custody", site.custody(*site.settings["custody_recipients"]))
-    records.put_recovery(CONTEXT, UUID, 2, recovery.generate().passphrase)
+    records.put_recovery(CONTEXT, UUID, 2, recovery_key.generate().passphrase)
     records.put_header(CONTEXT, UUID, 3, b"LUKS")
     gone = replace(CONTEXT, host="gone.test")
     records.put_header(gone, UUID, 1, b"LUKS")
-    stranger = Records("custody", site.custody(identity.create(site.folder / "x")))
+    stranger = Records("custody", site.custody(age_identity.create(site.folder / "x")))
     stranger.put_header(gone, UUID, 2, b"LUKS")
     (site.folder / "anna.age").unlink()
     result = site.run("show", "-i", "cluster.py")
@@ -146,7 +146,7 @@ def test_show(site):
 
 
 def test_recover_prints_only_what_it_is_told_to(site):
-    keys = {epoch: recovery.generate() for epoch in (1, 2)}
+    keys = {epoch: recovery_key.generate() for epoch in (1, 2)}
     for epoch, key in keys.items():
         site.records.put_recovery(CONTEXT, UUID, epoch, key.passphrase)
     refused = site.refused("add --yes-print", "recover", "-i", "cluster.py", "zk1", "main")
@@ -205,7 +205,7 @@ def test_from_kms_to_vault(site, bao, monkeypatch):
         endpoint = "http://{}:{}".format(*server.get_host_and_port())
         client = boto3.client("kms", region_name="eu-central-1", endpoint_url=endpoint)
         arn = client.create_key()["KeyMetadata"]["Arn"]
-        key = recovery.generate()
+        key = recovery_key.generate()
         records = Records("custody", AwsKmsCustody(arn, endpoint))
         records.put_recovery(CONTEXT, UUID, 1, key.passphrase)
         on_vault(site, bao.address, bao.ca)
@@ -240,7 +240,7 @@ def on_vault(site, address, ca):
     ],
 )
 def test_recover_without_a_record(site, arguments, reason):
-    key = recovery.generate().passphrase
+    key = recovery_key.generate().passphrase
     site.records.put_recovery(replace(CONTEXT, host="kafka1.test"), UUID, 1, key)
     site.refused(reason, "recover", "-i", "cluster.py", *arguments, "--yes-print")
 
@@ -254,10 +254,10 @@ def test_recover_what_is_no_recovery_key(site):
 def test_rewrap(site):
     anna = site.settings["custody_recipients"][0]
     records = Records("custody", site.custody(anna))
-    records.put_recovery(CONTEXT, UUID, 1, recovery.generate().passphrase)
+    records.put_recovery(CONTEXT, UUID, 1, recovery_key.generate().passphrase)
     records.put_header(CONTEXT, UUID, 1, b"LUKS")
     assert "nothing to do" in site.run("rewrap", "-i", "cluster.py").output
-    ben = identity.create(site.folder / "ben.age")
+    ben = age_identity.create(site.folder / "ben.age")
     site.write(custody_recipients=[anna, ben])
     result = site.run("rewrap", "-i", "cluster.py")
     assert result.exit_code == 0
@@ -270,17 +270,20 @@ def test_rewrap(site):
 def test_rewrap_with_the_wrong_identity(site):
     (anna,) = site.settings["custody_recipients"]
     site.records.put_header(CONTEXT, UUID, 1, b"LUKS")
-    ben = identity.create(site.folder / "ben.age")
+    ben = age_identity.create(site.folder / "ben.age")
     site.write(custody_recipients=[anna, ben], custody_identity_file="ben.age")
     output = site.refused("was wrapped before the age identity", "rewrap", "-i", "cluster.py")
     assert "run the command again to finish" in output
 
 
 def test_rewrap_goes_on_after_a_record_that_nobody_opens(site):
-    stranger = Records("custody", site.custody(identity.create(site.folder / "x")))
+    stranger = Records("custody", site.custody(age_identity.create(site.folder / "x")))
     stranger.put_header(replace(CONTEXT, host="gone.test"), UUID, 1, b"LUKS")
     site.records.put_header(CONTEXT, UUID, 1, b"LUKS")
-    recipients = [*site.settings["custody_recipients"], identity.create(site.folder / "ben.age")]
+    recipients = [
+        *site.settings["custody_recipients"],
+        age_identity.create(site.folder / "ben.age"),
+    ]
     site.write(custody_recipients=recipients)
     output = site.refused("on gone.test", "rewrap", "-i", "cluster.py")
     assert "zk1.test main: 1 key backups rewrapped" in output
@@ -348,7 +351,7 @@ def test_policy_without_kms(site):
 
 
 def test_a_key_platform(site):
-    key = recovery.generate()
+    key = recovery_key.generate()
     site.records.put_recovery(CONTEXT, UUID, 1, key.passphrase)
     with Platform(site.folder) as platform:
         unique_id = platform.create("kafka")

@@ -10,7 +10,7 @@ from typing import Any
 
 import pytest
 
-from strongbox.roles.custody import identity
+from strongbox.roles.custody import age_identity
 from strongbox.roles.custody.protocol import KEY_BYTES, CustodyError, WrappedKey
 from strongbox.roles.custody.settings import CustodySettings
 from tests.vault import ROOT
@@ -78,7 +78,7 @@ def vault(request, folder):
 
 def local(folder):
     path = folder / "identity"
-    return {"custody_recipients": [identity.create(path)], "custody_identity_file": str(path)}
+    return {"custody_recipients": [age_identity.create(path)], "custody_identity_file": str(path)}
 
 
 SERVICES = {"aws-kms": aws_kms, "kmip": kmip, "vault": vault}

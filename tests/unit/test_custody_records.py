@@ -13,11 +13,11 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from strongbox.operator_io import atomic_write
-from strongbox.roles.custody import identity, record_file, recovery
+from strongbox.roles.custody import age_identity, key_backup_file, recovery_key
 from strongbox.roles.custody.age import AgeCustody
-from strongbox.roles.custody.identity import IdentitySource
+from strongbox.roles.custody.age_identity import IdentitySource
+from strongbox.roles.custody.key_backups import RecordError, Records
 from strongbox.roles.custody.protocol import CustodyError
-from strongbox.roles.custody.records import RecordError, Records
 from tests.examples import examples
 from tests.speed import HANGS_S
 
@@ -55,7 +55,7 @@ def place(folder, name):
 
 
 def test_recovery_keys_newest_first(records, custody, folder):
-    made = {epoch: recovery.generate().passphrase for epoch in (1, 2, 10)}
+    made = {epoch: recovery_key.generate().passphrase for epoch in (1, 2, 10)}
     for epoch, key in made.items():
         records.put_recovery(CONTEXT, UUID, epoch, key)
     found = records.recoveries(CONTEXT)
@@ -146,12 +146,12 @@ def test_files_are_private(records, folder):
 
 
 def test_files_are_safe_to_commit(records, custody, folder):
-    key, header = recovery.generate(), HEADER
+    key, header = recovery_key.generate(), HEADER
     records.put_recovery(CONTEXT, UUID, 1, key.passphrase)
     records.put_header(CONTEXT, UUID, 1, header)
     custody.unwrap(records.recoveries(CONTEXT)[0].wrapped, RECOVERY_CONTEXT)
     secret = Path(custody._source.file).read_text().splitlines()[-1]
-    head, _ = record_file.read(place(folder, "header-1.sealed"))
+    head, _ = key_backup_file.read(place(folder, "header-1.sealed"))
     data_key = custody.unwrap(head.wrapped, head.context)
     content = b"".join(path.read_bytes() for path in folder.rglob("*") if path.is_file())
     assert b"strongbox:cluster" in content
@@ -194,7 +194,7 @@ def test_no_bit_of_a_sealed_header_can_change(
     folder = tmp_path_factory.mktemp("records")
     records = Records(folder, custody)
     path = records.put_header(CONTEXT, UUID, 1, b"LUKS" * 20).path
-    original, _ = record_file.read(path)
+    original, _ = key_backup_file.read(path)
     data = bytearray(path.read_bytes())
     position %= len(data)
     if cut:
@@ -209,7 +209,7 @@ def test_no_bit_of_a_sealed_header_can_change(
     else:
         # Only what it was wrapped under is not authenticated (it decides nothing), and how
         # base64 spells the ciphertext.
-        head, _ = record_file.read(path)
+        head, _ = key_backup_file.read(path)
         assert replace(head, wrapped=original.wrapped) == original
         assert head.wrapped != original.wrapped
     shutil.rmtree(folder)
@@ -268,7 +268,7 @@ def test_nonsense_is_not_kept(records, folder, uuid, epoch):
 
 
 def test_header_of_no_sensible_size(records):
-    for header in (b"", bytes(record_file.LONGEST_HEADER + 1)):
+    for header in (b"", bytes(key_backup_file.LONGEST_HEADER + 1)):
         with pytest.raises(RecordError, match="not be empty or larger than 64 MiB"):
             records.put_header(CONTEXT, UUID, 1, header)
 
@@ -298,7 +298,7 @@ def test_rewrap_goes_to_the_present_recipients_and_resumes(records, custody, fol
     for epoch in (1, 2):
         records.put_recovery(CONTEXT, UUID, epoch, b"k" * 32)
         records.put_header(CONTEXT, UUID, epoch, HEADER)
-    newcomer = identity.create(tmp_path / "new.age")
+    newcomer = age_identity.create(tmp_path / "new.age")
     both = AgeCustody((*custody._recipients, newcomer), custody._source)
 
     class Killed(BaseException):
@@ -335,7 +335,7 @@ def test_rewrap_keeps_a_record_until_the_new_one_is_proven(records, custody, fol
         def rotate(self, *arguments):
             return self.wrap(b"x" * 32, arguments[1])
 
-    both = (*custody._recipients, identity.create(tmp_path / "new.age"))
+    both = (*custody._recipients, age_identity.create(tmp_path / "new.age"))
     with pytest.raises(
         CustodyError, match=r"different key, so .*recovery-1\.json was left unchanged"
     ):
@@ -345,7 +345,7 @@ def test_rewrap_keeps_a_record_until_the_new_one_is_proven(records, custody, fol
 
 def test_rewrap_for_others_alone(records, custody, folder, tmp_path):
     records.put_recovery(CONTEXT, UUID, 1, b"k" * 32)
-    others = (identity.create(tmp_path / "new.age"),)
+    others = (age_identity.create(tmp_path / "new.age"),)
     assert Records(folder, AgeCustody(others, custody._source)).rewrap(CONTEXT) == 1
     (after,) = records.recoveries(CONTEXT)
     heir = AgeCustody(others, IdentitySource(file=str(tmp_path / "new.age")))

@@ -12,10 +12,10 @@ from botocore.exceptions import ClientError, EndpointConnectionError, NoCredenti
 from botocore.stub import ANY, Stubber
 
 from strongbox.engine.session import RunOptions
-from strongbox.roles.ebs import aws, operations, work
-from strongbox.roles.ebs.aws import Aws
+from strongbox.roles.ebs import aws_client, operations, reconcile
+from strongbox.roles.ebs.aws_client import Aws
 from strongbox.roles.ebs.errors import AwsError, error_of, explain
-from strongbox.roles.ebs.host import EbsHost
+from strongbox.roles.ebs.host_config import EbsHost
 from strongbox.roles.ebs.model import Place, Stage
 from strongbox.roles.ebs.plan import EbsRefusal, KeyStep, free_device
 from strongbox.roles.ebs.policy import key_policy
@@ -88,9 +88,9 @@ class Stubs:
 
 @pytest.fixture(autouse=True)
 def logged_out():
-    aws._session.cache_clear()
+    aws_client._session.cache_clear()
     yield
-    aws._session.cache_clear()
+    aws_client._session.cache_clear()
 
 
 @pytest.fixture(scope="module")
@@ -104,7 +104,7 @@ def passed(monkeypatch):
     """Seconds that have passed for the client, which waits for none."""
     passed = []
     clock = SimpleNamespace(sleep=passed.append, monotonic=lambda: sum(passed))
-    monkeypatch.setattr(aws, "time", clock)
+    monkeypatch.setattr(aws_client, "time", clock)
     return passed
 
 
@@ -134,19 +134,19 @@ def test_a_key_that_is_off(stubs, state, said):
     stubs.identity()
     stubs.key(state)
     with pytest.raises(EbsRefusal, match=said):
-        work.look_at_key(stubs.aws(), NODE)
+        reconcile.look_at_key(stubs.aws(), NODE)
 
 
 def test_the_rotation_period_is_read(stubs):
     stubs.identity()
     stubs.key(rotation={"KeyRotationEnabled": True, "RotationPeriodInDays": 365})
-    assert work.look_at_key(stubs.aws(), NODE).steps == [KeyStep.ROTATION]
+    assert reconcile.look_at_key(stubs.aws(), NODE).steps == [KeyStep.ROTATION]
     stubs.identity()
     stubs.key()
-    assert work.look_at_key(stubs.aws(), NODE).steps == []
+    assert reconcile.look_at_key(stubs.aws(), NODE).steps == []
     stubs.identity()
     stubs.key(rotation={"KeyRotationEnabled": True})
-    assert work.look_at_key(stubs.aws(), NODE).steps == [KeyStep.ROTATION]
+    assert reconcile.look_at_key(stubs.aws(), NODE).steps == [KeyStep.ROTATION]
 
 
 def test_a_change_without_effect_ends_the_run(stubs):
@@ -160,7 +160,7 @@ def test_a_change_without_effect_ends_the_run(stubs):
     with pytest.raises(
         AwsError, match=r"rotation of the KMS key: the request had no effect.* within 3 s"
     ):
-        work.settle_key(stubs.aws(wait_s=3), NODE, lambda _line: None)
+        reconcile.settle_key(stubs.aws(wait_s=3), NODE, lambda _line: None)
 
 
 def test_the_accounts_default_key(stubs):
@@ -176,7 +176,7 @@ def test_the_accounts_default_key(stubs):
             stubs.answer("ec2", "modify_ebs_default_kms_key_id", {}, {"KmsKeyId": ARN})
         elif not on:
             stubs.answer("ec2", "enable_ebs_encryption_by_default", {})
-    assert work.settle_key(stubs.aws(), node, lambda _line: None) == ARN
+    assert reconcile.settle_key(stubs.aws(), node, lambda _line: None) == ARN
 
 
 def test_a_key_of_another_account(stubs):
@@ -196,7 +196,7 @@ def test_a_key_of_another_account(stubs):
             stubs.fail("kms", "get_key_rotation_status", "AccessDeniedException")
         else:
             stubs.answer("kms", "get_key_rotation_status", {"KeyRotationEnabled": True})
-        return work.look_at_key(stubs.aws(), replace(NODE, settings=settings))
+        return reconcile.look_at_key(stubs.aws(), replace(NODE, settings=settings))
 
     assert (look().arn, look().steps) == (arn, [])
     assert look(rotation_days=0).steps == []
@@ -285,7 +285,9 @@ def test_the_request_for_a_volume(stubs, monkeypatch):
     for minute in (0, 9):
         at = datetime.datetime(2026, 1, 1, 10, minute, tzinfo=datetime.UTC)
         clock = SimpleNamespace(now=lambda _zone, at=at: at)
-        monkeypatch.setattr(aws, "datetime", SimpleNamespace(datetime=clock, UTC=datetime.UTC))
+        monkeypatch.setattr(
+            aws_client, "datetime", SimpleNamespace(datetime=clock, UTC=datetime.UTC)
+        )
         stubs.aws().create_volume(PLACE, NODE.settings, ARN, f"{REGION}a")
     events.unregister("provide-client-params.ec2.CreateVolume", note)
     assert len(tokens) == 2
@@ -312,7 +314,7 @@ def test_a_volume_that_came_out_otherwise(stubs, change, said):
             stubs.answer("ec2", "create_volume", {"VolumeId": "vol-00000001"})
             stubs.answer("ec2", "describe_volumes", made)
     with pytest.raises(EbsRefusal, match=f"vol-00000001 is .*{said}.*it is not used"):
-        work.settle_volume(stubs.aws(), NODE, "main", ARN, lambda _line: None)
+        reconcile.settle_volume(stubs.aws(), NODE, "main", ARN, lambda _line: None)
 
 
 def test_a_volume_that_is_being_detached_is_attached_again(stubs):
@@ -327,7 +329,7 @@ def test_a_volume_that_is_being_detached_is_attached_again(stubs):
             stubs.answer("ec2", "describe_volumes", {"Volumes": [item]})
             if not state:
                 stubs.answer("ec2", "attach_volume", {})
-    assert work.settle_volume(stubs.aws(), NODE, "main", ARN, lambda _line: None).attached_to
+    assert reconcile.settle_volume(stubs.aws(), NODE, "main", ARN, lambda _line: None).attached_to
 
 
 def test_a_volume_that_does_not_show_is_not_made_again(stubs):
@@ -342,7 +344,7 @@ def test_a_volume_that_does_not_show_is_not_made_again(stubs):
     for item in (*answers.items(), *made, *answers.items(), list(answers.items())[-1]):
         stubs.answer("ec2", *item)
     with pytest.raises(AwsError, match="vol-00000001 was created, but is not listed"):
-        work.settle_volume(stubs.aws(wait_s=1), NODE, "main", ARN, lambda _line: None)
+        reconcile.settle_volume(stubs.aws(wait_s=1), NODE, "main", ARN, lambda _line: None)
 
 
 def test_a_volume_that_fails(stubs):
@@ -473,7 +475,7 @@ def test_a_profile_that_is_not_there(monkeypatch):
 
 def test_credentials_are_looked_for_once(monkeypatch):
     session = Mock()
-    monkeypatch.setattr(aws.boto3.session, "Session", session)
+    monkeypatch.setattr(aws_client.boto3.session, "Session", session)
     for dry, service in ((True, "sts"), (True, "ec2"), (False, "sts"), (False, "kms")):
         Aws(REGION, dry=dry)._client(service)
     session.assert_called_once()

@@ -17,15 +17,14 @@ from moto import mock_aws
 
 from strongbox import project
 from strongbox.declared.cluster import Declared, load
-from strongbox.roles.ebs import aws as module
-from strongbox.roles.ebs import work
-from strongbox.roles.ebs.aws import Aws
+from strongbox.roles.ebs import aws_client, reconcile
+from strongbox.roles.ebs.aws_client import Aws
 from strongbox.roles.ebs.errors import AwsError, DryRunError
-from strongbox.roles.ebs.host import EbsHost
+from strongbox.roles.ebs.host_config import EbsHost
 from strongbox.roles.ebs.model import CLUSTER, STATE, Place, Stage
 from strongbox.roles.ebs.plan import EbsRefusal, KeyStep, free_device
+from strongbox.roles.ebs.reencryption_plan import HostState, Step, next_step, plan_delete, swap
 from strongbox.roles.ebs.settings import EbsSettings, EbsVolume
-from strongbox.roles.ebs.swap import HostState, Step, next_step, plan_delete, swap
 from tests.examples import examples
 from tests.unit.ebs_late import Late
 
@@ -54,8 +53,8 @@ def clients():
         patch.setattr(session, "create_loader", cache(session.create_loader))
         made = boto3.session.Session(region_name=REGION)
         clock = SimpleNamespace(sleep=WAITED.append, monotonic=lambda: sum(WAITED))
-        patch.setattr("strongbox.roles.ebs.aws.time", clock)
-        patch.setattr(module, "_session", cache(module._session.__wrapped__))
+        patch.setattr("strongbox.roles.ebs.aws_client.time", clock)
+        patch.setattr(aws_client, "_session", cache(aws_client._session.__wrapped__))
         yield {name: made.client(name) for name in ("ec2", "kms", "sts")}
 
 
@@ -96,15 +95,15 @@ def test_key_and_volume_are_made_once(aws, node, clients):
     ec2, kms = clients["ec2"], clients["kms"]
     before = len(kms.list_keys()["Keys"])
     WAITED.clear()
-    key = work.settle_key(aws, node, quiet)
+    key = reconcile.settle_key(aws, node, quiet)
     assert sum(WAITED) == aws.wait_s, "an earlier run may have made one that does not show yet"
     WAITED.clear()
-    disk = work.settle_volume(aws, node, "main", key, quiet)
+    disk = reconcile.settle_volume(aws, node, "main", key, quiet)
     assert disk.is_under(key)
     assert disk.attached_to == (node.settings.instance,)
     said = []
-    assert work.settle_key(aws, node, said.append) == key
-    assert work.settle_volume(aws, node, "main", key, said.append) == disk
+    assert reconcile.settle_key(aws, node, said.append) == key
+    assert reconcile.settle_volume(aws, node, "main", key, said.append) == disk
     assert said == []
     assert WAITED == []
     assert kms.get_key_rotation_status(KeyId=key)["KeyRotationEnabled"]
@@ -121,26 +120,26 @@ def test_key_and_volume_are_made_once(aws, node, clients):
 
 
 def test_a_run_killed_before_the_alias_goes_on_with_its_key(aws, node):
-    wanted = work.look_at_key(aws, node)
+    wanted = reconcile.look_at_key(aws, node)
     made = aws.create_key(node.cluster, wanted.policy, {})
-    assert work.look_at_key(aws, node).steps == [KeyStep.ALIAS, KeyStep.ROTATION]
-    assert work.settle_key(aws, node, quiet) == made
+    assert reconcile.look_at_key(aws, node).steps == [KeyStep.ALIAS, KeyStep.ROTATION]
+    assert reconcile.settle_key(aws, node, quiet) == made
 
 
 def test_a_changed_policy_is_set(aws, node):
-    key = work.settle_key(aws, node, quiet)
+    key = reconcile.settle_key(aws, node, quiet)
     other = replace(
         node, settings=node.settings.model_copy(update={"key_administrators": (USER + "-2",)})
     )
     said = []
-    work.settle_key(aws, other, said.append)
+    reconcile.settle_key(aws, other, said.append)
     assert said == [KeyStep.POLICY.value]
     found = aws.key(key, node.cluster)
     assert USER + "-2" in str(found.policy)
 
 
 def test_another_volume_is_refused_and_left_alone(aws, node, ec2):
-    key = work.settle_key(aws, node, quiet)
+    key = reconcile.settle_key(aws, node, quiet)
     place = node.place("main")
     zone = aws.instances([node.settings.instance])[node.settings.instance].zone
     plain = ec2.create_volume(AvailabilityZone=zone, Size=8, VolumeType="gp3")["VolumeId"]
@@ -148,7 +147,7 @@ def test_another_volume_is_refused_and_left_alone(aws, node, ec2):
         Resources=[plain], Tags=[{"Key": k, "Value": v} for k, v in place.tags().items()]
     )
     with pytest.raises(EbsRefusal, match=rf"{plain} is not encrypted: .*ebs_reencrypt"):
-        work.settle_volume(aws, node, "main", key, quiet)
+        reconcile.settle_volume(aws, node, "main", key, quiet)
     before = ec2.describe_volumes(VolumeIds=[plain])["Volumes"]
     assert before[0]["State"] == "available"
 
@@ -157,13 +156,13 @@ def test_a_pinned_key_that_is_not_there(aws, node):
     arn = f"arn:aws:kms:{REGION}:123456789012:key/00000000-0000-0000-0000-000000000000"
     pinned = replace(node, settings=node.settings.model_copy(update={"kms_key": arn}))
     with pytest.raises(AwsError, match=r"ebs_kms_key: .* does not exist"):
-        work.look_at_key(aws, pinned)
+        reconcile.look_at_key(aws, pinned)
 
 
 def test_a_dry_client_sends_no_change(node, clients):
     before = clients["kms"].list_keys()["Keys"]
     dry = Aws(REGION, dry=True)
-    assert work.look_at_key(dry, node).steps == [
+    assert reconcile.look_at_key(dry, node).steps == [
         KeyStep.CREATE,
         KeyStep.ALIAS,
         KeyStep.ROTATION,
@@ -217,8 +216,8 @@ def test_killed_after_each_change_no_second_key_or_volume_is_made(clients, node)
         aws = MortalAws(clients, last)
         host = replace(node, cluster=f"killed-{last}")
         before = len(kms.list_keys()["Keys"])
-        key = until_it_lives(partial(work.settle_key, aws, host, quiet))
-        until_it_lives(lambda aws=aws, host=host, key=key: work.settle_volume(
+        key = until_it_lives(partial(reconcile.settle_key, aws, host, quiet))
+        until_it_lives(lambda aws=aws, host=host, key=key: reconcile.settle_volume(
             aws, host, "main", key, quiet).id)  # fmt: skip
         assert aws.changes == 5
         assert len(kms.list_keys()["Keys"]) == before + 1
@@ -259,7 +258,7 @@ def exchange(aws, node, key, old):
         taken.append(step)
         if step not in HOST_STEPS:
             with suppress(Killed):
-                work.take_swap_step(aws, node, now, step)
+                reconcile.take_swap_step(aws, node, now, step)
         elif step is Step.STOP:
             host = replace(host, running=False)
         elif step is Step.UNMOUNT:
@@ -289,11 +288,11 @@ def test_changes_that_show_late(clients, late, lag, last):
     aws = MortalAws(late.clients, last, wait_s=600)
     host = new_node(clients["ec2"], f"late-{uuid4().hex}")
     before = len(clients["kms"].list_keys()["Keys"])
-    key = until_it_lives(lambda: work.settle_key(aws, host, quiet))
+    key = until_it_lives(lambda: reconcile.settle_key(aws, host, quiet))
     old = unencrypted(Aws(REGION, dry=False, clients=clients), host, clients["ec2"])
     steps = exchange(aws, host, key, old)
     assert steps == list(Step) or 3 < last < 12
-    assert work.settle_key(aws, host, quiet) == key
+    assert reconcile.settle_key(aws, host, quiet) == key
     assert len(clients["kms"].list_keys()["Keys"]) == before + 1
     now = Aws(REGION, dry=False, clients=clients).volumes(host.cluster)[host.place("main")]
     disks = {disk.stage: disk for disk in now}
@@ -304,7 +303,7 @@ def test_changes_that_show_late(clients, late, lag, last):
 
 
 def test_reencryption(aws, node, ec2):
-    key = work.settle_key(aws, node, quiet)
+    key = reconcile.settle_key(aws, node, quiet)
     place, name = node.place("main"), node.settings.instance
     old = unencrypted(aws, node, ec2)
     assert exchange(aws, node, key, old) == list(Step)
@@ -314,13 +313,13 @@ def test_reencryption(aws, node, ec2):
     assert disks[old].state == "available"
     assert disks[new].is_under(key)
     assert disks[new].attached_to == (name,)
-    assert work.look_at_volume(aws, node, "main", key)[0].is_attached
+    assert reconcile.look_at_volume(aws, node, "main", key)[0].is_attached
 
     assert len(aws.snapshots(node.cluster).get(place, [])) == 2
     with pytest.raises(EbsRefusal):
         plan_delete(new, key, [name], aws.volumes(node.cluster), aws.snapshots(node.cluster))
     copies = plan_delete(old, key, [name], aws.volumes(node.cluster), aws.snapshots(node.cluster))
-    work.delete_old(aws, old, copies)
+    reconcile.delete_old(aws, old, copies)
     assert [disk.id for disk in aws.volumes(node.cluster)[place]] == [new]
     assert aws.snapshots(node.cluster).get(place, []) == []
 
@@ -346,8 +345,8 @@ def test_the_aws_inventory(aws, node, ec2, monkeypatch, tmp_path, kind, name):
     ec2.stop_instances(InstanceIds=[ids[5]])  # a host that is down is a member all the same
     dns = ec2.describe_instances(InstanceIds=[ids[0]])["Reservations"][0]["Instances"][0]
     host = replace(node, cluster=tag, hostname=dns["PrivateDnsName"])
-    key = work.settle_key(aws, host, quiet)
-    volume = work.settle_volume(aws, host, "main", key, quiet).id
+    key = reconcile.settle_key(aws, host, quiet)
+    volume = reconcile.settle_volume(aws, host, "main", key, quiet).id
 
     monkeypatch.setenv("STRONGBOX_CLUSTER", tag)
     monkeypatch.setenv("AWS_REGION", REGION)

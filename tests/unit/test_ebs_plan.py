@@ -7,7 +7,7 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from strongbox.roles.ebs.host import verified_paths
+from strongbox.roles.ebs.host_config import verified_paths
 from strongbox.roles.ebs.model import (
     EbsDisk,
     Instance,

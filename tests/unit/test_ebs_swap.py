@@ -10,7 +10,7 @@ from hypothesis import strategies as st
 from strongbox.roles.ebs import operations
 from strongbox.roles.ebs.model import EbsDisk, Instance, Place, Snapshot, Stage
 from strongbox.roles.ebs.plan import EbsRefusal
-from strongbox.roles.ebs.swap import (
+from strongbox.roles.ebs.reencryption_plan import (
     OTHER,
     HostState,
     Step,

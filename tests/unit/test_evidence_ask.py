@@ -13,7 +13,7 @@ from cryptography import x509
 
 from strongbox.protocol.connection import context
 from strongbox.roles.evidence.facts import understood
-from strongbox.roles.evidence.probes import ask, look
+from strongbox.roles.evidence.host import collect_state, port_scan
 from strongbox.roles.tls import leaf
 from strongbox.roles.tls.leaf import AuthorityName
 from strongbox.roles.tls.stores import pem_keystore, pem_truststore
@@ -86,8 +86,8 @@ def listener(context):
 
 def asked(target, identities, stranger=None):
     other = {"nobody": stranger} if stranger else {"zookeeper": context(identities["zookeeper"])}
-    answer = ask.ask(target, {"": context(), **other})
-    understood("ask", {"answers": [answer]}, 1)
+    answer = port_scan.ask(target, {"": context(), **other})
+    understood("port_scan", {"answers": [answer]}, 1)
     return answer
 
 
@@ -137,23 +137,23 @@ def test_the_exchange_of_keys_is_told(identities, curve, group):
     using.minimum_version = ssl.TLSVersion.TLSv1_2
     using.maximum_version = ssl.TLSVersion.TLSv1_2
     with listener(using) as target:
-        assert ask.exchange(target) == ""
+        assert port_scan.exchange(target) == ""
 
 
 def test_a_host_of_one_authority_shows_a_certificate_that_nobody_signed(identities):
     with listener(strict(identities)) as target:
-        assert asked(target, identities, ask.stranger())["other"]["let_in"] is False
+        assert asked(target, identities, port_scan.stranger())["other"]["let_in"] is False
     welcoming = strict(identities)
     welcoming.verify_mode = ssl.CERT_NONE
     with listener(welcoming) as target:
-        assert asked(target, identities, ask.stranger())["other"]["let_in"]
+        assert asked(target, identities, port_scan.stranger())["other"]["let_in"]
 
 
 def test_the_right_identity_is_let_in(identities):
     """The control of the refusals."""
     right = context(identities["cluster"])
     with listener(strict(identities)) as target:
-        assert ask.shake(target, right)["let_in"]
+        assert port_scan.shake(target, right)["let_in"]
 
 
 def test_a_listener_that_asks_for_no_certificate(identities):
@@ -175,7 +175,7 @@ def test_a_listener_without_tls(identities):
 @pytest.mark.parametrize("secure", [True, False])
 def test_a_member_of_the_quorum_that_closes_on_the_silent(identities, monkeypatch, secure):
     """It waits for the whole of an election's greeting, of which it gets a byte now and then."""
-    monkeypatch.setattr(ask, "_TURN_S", HANGS_S if secure else 0.07)
+    monkeypatch.setattr(port_scan, "_TURN_S", HANGS_S if secure else 0.07)
     received = []
 
     def serve(server):
@@ -190,7 +190,7 @@ def test_a_member_of_the_quorum_that_closes_on_the_silent(identities, monkeypatc
         thread = threading.Thread(target=serve, args=(server,), daemon=True)
         thread.start()
         port = server.getsockname()[1]
-        answer = ask.plain({"name": "127.0.0.1", "port": port, "protocol": "quorum"})
+        answer = port_scan.plain({"name": "127.0.0.1", "port": port, "protocol": "quorum"})
         thread.join(HANGS_S)
     assert answer["let_in"] is not secure
     assert len(b"".join(received)) == (8 if secure else 15)
@@ -227,7 +227,7 @@ def test_every_weak_cipher_of_java_is_tried():
     }
     has_all = any(item["kea"] == "kx-dhe" for item in known.get_ciphers())
     assert len(weak) > (20 if has_all else 13)
-    assert weak <= set(ask._WEAK)
+    assert weak <= set(port_scan._WEAK)
 
 
 @pytest.mark.parametrize("cipher", ["ECDHE-ECDSA-AES256-SHA384", "ECDHE-ECDSA-AES128-SHA"])
@@ -236,7 +236,7 @@ def test_one_weak_cipher_is_enough(identities, cipher):
     context.minimum_version = ssl.TLSVersion.TLSv1_2
     context.set_ciphers(f"{cipher}:@SECLEVEL=0")
     with listener(context) as target:
-        assert ask.greet(target, 0x0303, ask._WEAK) == "TLSv1.2"
+        assert port_scan.greet(target, 0x0303, port_scan._WEAK) == "TLSv1.2"
 
 
 @contextmanager
@@ -268,7 +268,7 @@ def speechless(end):
 
 
 def test_silence_is_not_taken_for_a_refusal(identities, monkeypatch):
-    monkeypatch.setattr(ask, "PATIENCE_S", 0.3)
+    monkeypatch.setattr(port_scan, "PATIENCE_S", 0.3)
     with speechless(lambda raw: None) as target:
         answer = asked(target, identities)
     assert answer["met"]["let_in"] is answer["plain"]["let_in"] is answer["other"]["let_in"] is None
@@ -293,22 +293,26 @@ def test_any_words_in_plaintext_are_an_answer(identities):
         raw.close()
 
     with speechless(complain) as target:
-        assert ask.plain(target | {"protocol": "zookeeper"})["let_in"] is True
+        assert port_scan.plain(target | {"protocol": "zookeeper"})["let_in"] is True
 
 
 def test_a_port_that_wants_https_and_says_so_has_refused(identities):
     """As servers written in Go do."""
     said = b"HTTP/1.0 400 Bad Request\r\n\r\nClient sent an HTTP request to an HTTPS server.\n"
     with speechless(lambda peer: peer.sendall(said)) as target:
-        assert ask.plain(target | {"protocol": "https"})["let_in"] is False
+        assert port_scan.plain(target | {"protocol": "https"})["let_in"] is False
 
 
 def test_nobody_there():
     with nobody() as (host, port):
         target = {"name": host, "port": port, "protocol": "kafka", "authority": "cluster"}
-        assert "refused" in ask.ask(target, {"": context()})["absent"]
-        assert ask.plain(target)["let_in"] is ask.shake(target, context())["let_in"] is None
-        assert ask.greet(target, 0x0303, (0xC02B,)) is None
+        assert "refused" in port_scan.ask(target, {"": context()})["absent"]
+        assert (
+            port_scan.plain(target)["let_in"]
+            is port_scan.shake(target, context())["let_in"]
+            is None
+        )
+        assert port_scan.greet(target, 0x0303, (0xC02B,)) is None
 
 
 @pytest.mark.parametrize("count", [2, 3])
@@ -328,7 +332,7 @@ def test_a_broker_answers_frames_in_turn_or_not_at_all(identities, count):
     sent = [base64.b64encode(item).decode() for item in (b"one", b"three", b"more")][:count]
     asked = {"name": "localhost", "port": server.getsockname()[1], "frames": sent}
     with server:
-        said = look.answered(lambda: look.talk({
+        said = collect_state.answered(lambda: collect_state.talk({
             **asked, "keystore": identities["cluster"], "password": "",
         }))  # fmt: skip
         thread.join(HANGS_S)

@@ -10,7 +10,8 @@ import pytest
 
 from strongbox.engine.plan import Kind, ManagedDirectory, ManagedFile, PathState
 from strongbox.protocol import kafka_api
-from strongbox.roles.evidence import broker_checks, judge, requirements
+from strongbox.roles.evidence import broker_checks, compliance_controls, evaluate
+from strongbox.roles.evidence.compliance_controls import REQUIREMENTS
 from strongbox.roles.evidence.facts import question
 from strongbox.roles.evidence.model import (
     Answer,
@@ -24,7 +25,6 @@ from strongbox.roles.evidence.model import (
     Outcome,
 )
 from strongbox.roles.evidence.process_checks import known_faults
-from strongbox.roles.evidence.requirements import REQUIREMENTS
 from strongbox.services import advisories
 from strongbox.site import evidence
 
@@ -89,7 +89,7 @@ def seen():
 
 
 def answers(said):
-    found = judge.judge({"kafka1": declared()}, {"kafka1": Looked(host=said)}, NOW)
+    found = evaluate.judge({"kafka1": declared()}, {"kafka1": Looked(host=said)}, NOW)
     return [item for item in found if not item.check.id.startswith("wire.")]
 
 
@@ -250,7 +250,7 @@ def test_who_may_change_nodes_of_zookeeper(nodes, outcome):
     asked = question(host)["zookeeper"]
     assert "/kafka/kafka-acl" in asked["trees"]
     said = seen() | {"zookeeper": {"acls": nodes, "more": False}, "kafka": []}
-    found = judge.judge({"kafka1": host}, {"kafka1": Looked(host=said)}, NOW)
+    found = evaluate.judge({"kafka1": host}, {"kafka1": Looked(host=said)}, NOW)
     assert [item.outcome for item in found if item.check.id == "zookeeper.acls"] == [outcome]
 
 
@@ -320,7 +320,7 @@ def test_a_kafka_of_unknown_version_does_not_pass_as_free_of_cves():
 
 def test_a_data_directory_that_was_not_searched_is_unknown():
     host = declared(roots=["/srv/x/kafka", "/srv/x-data/kafka"])
-    found = judge.judge({"kafka1": host}, {"kafka1": Looked(host=seen())}, NOW)
+    found = evaluate.judge({"kafka1": host}, {"kafka1": Looked(host=seen())}, NOW)
     unknown = {it.check.id for it in found if it.evidence == ("/srv/x-data/kafka: not found",)}
     assert unknown >= {"files.private", "files.acl", "files.dumps"}
 
@@ -353,7 +353,7 @@ def test_a_value_in_an_unknown_argument_is_not_shown():
 def test_a_host_that_is_down_is_unknown_in_all():
     hosts = {"kafka1": declared(), "kafka2": declared("kafka2")}
     looked = {"kafka1": Looked(host=seen()), "kafka2": Looked(problem="it cannot be reached")}
-    found = [item for item in judge.judge(hosts, looked, NOW) if item.host == "kafka2"]
+    found = [item for item in evaluate.judge(hosts, looked, NOW) if item.host == "kafka2"]
     assert {item.outcome for item in found} == {Outcome.UNKNOWN}
     assert ("it cannot be reached",) in {item.evidence for item in found}
 
@@ -372,7 +372,7 @@ CHECK = Check("x", "x", ())
     ],
 )
 def test_the_exit_code(found, code):
-    assert judge.verdict([Answer(CHECK, "a", outcome, ()) for outcome in found]) == code
+    assert evaluate.verdict([Answer(CHECK, "a", outcome, ()) for outcome in found]) == code
 
 
 def test_a_check_that_stumbles_says_so():
@@ -382,8 +382,8 @@ def test_a_check_that_stumbles_says_so():
     def cannot():
         raise CouldNotLook("no such file")
 
-    assert [item.outcome for item in judge.answered(CHECK, "a", stumbles)] == [Outcome.UNKNOWN]
-    assert [item.evidence for item in judge.answered(CHECK, "a", cannot)] == [("no such file",)]
+    assert [item.outcome for item in evaluate.answered(CHECK, "a", stumbles)] == [Outcome.UNKNOWN]
+    assert [item.evidence for item in evaluate.answered(CHECK, "a", cannot)] == [("no such file",)]
 
 
 def test_every_claim_is_one_and_cites_what_is_known():
@@ -392,7 +392,7 @@ def test_every_claim_is_one_and_cites_what_is_known():
     for item in claims:
         assert item.serves, item.id
         assert set(item.serves) <= set(REQUIREMENTS), item.id
-    shown = requirements.shown(requirements.TEXTS, claims)
+    shown = compliance_controls.shown(compliance_controls.TEXTS, claims)
     assert set(REQUIREMENTS) == {item.code for items in shown.values() for item in items}
     ids = {item.id for item in claims}
     assert {like for item in REQUIREMENTS.values() for like in item.like} <= ids | set(REQUIREMENTS)

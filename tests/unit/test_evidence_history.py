@@ -17,8 +17,8 @@ from hypothesis import strategies as st
 from strongbox.cli import main
 from strongbox.declared.cluster import FORMER_KEYS
 from strongbox.roles.evidence.history import History, lasted
-from strongbox.roles.evidence.kept import Kept, KeptAnswer, KeptClaim, filed, latest
 from strongbox.roles.evidence.model import Outcome
+from strongbox.roles.evidence.stored_reports import Kept, KeptAnswer, KeptClaim, filed, latest
 from strongbox.running.commits import NoCommits, of_settings
 from tests.fake.conftest import PROJECT
 

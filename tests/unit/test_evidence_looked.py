@@ -8,9 +8,9 @@ import pytest
 from paramiko import SSHException
 
 from strongbox.compliance.crypto_assets import Listing
-from strongbox.roles.evidence import deploy, judge, proof
+from strongbox.roles.evidence import crash_test, deploy, evaluate
+from strongbox.roles.evidence.crash_test import Crashing
 from strongbox.roles.evidence.model import Check, Looked, Outcome, RoleClaim
-from strongbox.roles.evidence.proof import Crashing
 from strongbox.roles.evidence.report import Report
 from tests.unit.test_evidence_checks import NOW, declared, seen
 from tests.unit.test_evidence_wire import answer
@@ -21,12 +21,15 @@ ASKED = {"answers": [answer()]}
 
 def report(monkeypatch, look, ask):
     """After kafka2 answered so, and kafka1 as it should."""
-    said = {"kafka1": {"look": seen(), "ask": ASKED}, "kafka2": {"look": look, "ask": ask}}
+    said = {
+        "kafka1": {"collect_state": seen(), "port_scan": ASKED},
+        "kafka2": {"collect_state": look, "port_scan": ask},
+    }
     monkeypatch.setattr(deploy, "_probe", lambda name, program, _: said[name].get(program, {}))
     monkeypatch.setattr(deploy, "observed", lambda paths, name: seen()["paths"])
     looked = {name: deploy._look(name, HOSTS) for name in HOSTS}
     now = datetime.datetime.now(datetime.UTC)
-    return Report.of("x", HOSTS, looked, judge.judge(HOSTS, looked, NOW), now)
+    return Report.of("x", HOSTS, looked, evaluate.judge(HOSTS, looked, NOW), now)
 
 
 def test_a_host_without_python_is_no_evidence(monkeypatch):
@@ -37,7 +40,7 @@ def test_a_host_without_python_is_no_evidence(monkeypatch):
     of = Mock(get_fact=Mock(return_value=said))
     monkeypatch.setattr(deploy, "inventory", Mock(get_host=Mock(return_value=of)))
     for looked in (deploy._look("kafka1", hosts), Looked(problem="it is down")):
-        found = judge.judge(hosts, {"kafka1": looked}, NOW)
+        found = evaluate.judge(hosts, {"kafka1": looked}, NOW)
         (answer,) = [item for item in found if item.check == claim]
         assert (answer.outcome, answer.evidence) == (Outcome.UNKNOWN, (looked.problem,))
 
@@ -84,10 +87,10 @@ def test_what_makes_no_sense_is_no_finding_of_the_port_that_it_is_about(monkeypa
 def test_a_host_that_is_lost_ends_neither_a_proof_nor_a_verification(monkeypatch):
     lost = Mock()
     lost.get_host().run_shell_command.side_effect = SSHException("SSH session not active")
-    for module in (proof, deploy):
+    for module in (crash_test, deploy):
         monkeypatch.setattr(module, "inventory", lost)
     broker = Crashing(gate=lambda: None, ready="true", timeout_s=1, forbidden=())
-    assert proof._crashed("kafka1", broker) == (
+    assert crash_test._crashed("kafka1", broker) == (
         "could not run the broker's out-of-memory test on kafka1: the host is no longer reachable: "
         "SSH session not active; see `journalctl -u kafka` there, then run again"
     )

@@ -12,7 +12,7 @@ import pytest
 from strongbox.compliance.checks import Judgement, Observed, RoleClaim
 from strongbox.declared.cluster import ROLES, Declared, load
 from strongbox.engine import fact_cache
-from strongbox.roles.evidence import judge, proof, requirements, switches
+from strongbox.roles.evidence import compliance_controls, crash_test, evaluate, switched_off_checks
 from strongbox.roles.evidence.model import Answer, Check, Looked, Outcome
 from strongbox.roles.evidence.report import Report
 from strongbox.roles.tls import leaf
@@ -43,7 +43,7 @@ STRICT = {
     "audit_siem": "relp://siem.test:2514",
     "metrics_port": 9100,
     "access_complete": ["topics"],
-    "evidence_requirements": [*requirements.TEXTS],
+    "evidence_requirements": [*compliance_controls.TEXTS],
 }
 
 
@@ -100,7 +100,7 @@ def passed(answers):
 
 @pytest.mark.parametrize("nothing", ["", Observed(0, "0 files"), Observed(3, "")])
 def test_a_pass_needs_an_observation(nothing):
-    (answer,) = judge.answered(Check("x", "x", ()), "a", lambda: Judgement([], nothing))
+    (answer,) = evaluate.answered(Check("x", "x", ()), "a", lambda: Judgement([], nothing))
     assert answer.outcome is Outcome.UNKNOWN
 
 
@@ -109,16 +109,18 @@ def test_no_check_of_a_probe_passes_on_missing_or_empty_evidence(tmp_path):
     nothing = (None, {}, [], "", {"error": "unreadable"})
     for declared, value in product(hosts_with_every_check(tmp_path), nothing):
         wires = {
-            name: {"answers": [{"met": value} for _ in judge.targets(declared, name)]}
+            name: {"answers": [{"met": value} for _ in evaluate.targets(declared, name)]}
             for name in declared
         }
         for host in (None, {}, dict.fromkeys(parts, value)):
-            answers = judge.judge(declared, {it: Looked(host, wires[it]) for it in declared}, NOW)
+            answers = evaluate.judge(
+                declared, {it: Looked(host, wires[it]) for it in declared}, NOW
+            )
             ran |= {item.check for item in answers}
             # A port that accepts the connection is reachable, whatever it says then.
             assert passed(answers) <= {"wire.open"}, (value, host)
-        assert not passed(judge.judge(declared, {}, NOW))
-    assert ran >= {*judge.ALL}
+        assert not passed(evaluate.judge(declared, {}, NOW))
+    assert ran >= {*evaluate.ALL}
 
 
 @pytest.mark.parametrize("blank", [False, True], ids=["no answer", "a new host's answer"])
@@ -138,7 +140,7 @@ def test_no_check_of_a_role_passes_on_missing_or_empty_evidence(tmp_path, monkey
         for name, item in declared.items()
         for claim in item.questions
         if claim.check is not evidence.ACCEPTED  # about the declaration, not about a host
-        for answer in judge.answered(claim.check, name, claim.judged)
+        for answer in evaluate.answered(claim.check, name, claim.judged)
     ]
     assert {item.check for item in answers} == {check for part in PARTS for check in part.checks}
     # The forwarder's certificate is a file on this machine, which was really examined.
@@ -151,14 +153,14 @@ def test_no_check_of_a_role_passes_on_missing_or_empty_evidence(tmp_path, monkey
           "journal": True, "disks": {}, "inside": 0}],
 )  # fmt: skip
 def test_no_proof_passes_on_empty_evidence(tmp_path, monkeypatch, said):
-    monkeypatch.setattr(proof, "_probe", lambda *_: said)
-    monkeypatch.setattr(proof, "run", lambda *_: ["0"])  # the process id of a stopped unit
+    monkeypatch.setattr(crash_test, "_probe", lambda *_: said)
+    monkeypatch.setattr(crash_test, "run", lambda *_: ["0"])  # the process id of a stopped unit
     answers = [
-        *proof._searched(hosts(tmp_path)["brokers1"], "canary", 0, crashed=True),
-        *judge.answered(proof.NETWORK, "a", lambda: proof._heard(said)),
-        *judge.answered(proof.TRACE, "a", lambda: proof._traced("a", "kafka")),
+        *crash_test._searched(hosts(tmp_path)["brokers1"], "canary", 0, crashed=True),
+        *evaluate.answered(crash_test.NETWORK, "a", lambda: crash_test._heard(said)),
+        *evaluate.answered(crash_test.TRACE, "a", lambda: crash_test._traced("a", "kafka")),
     ]
-    assert {item.check for item in answers} == {*proof.CHECKS}
+    assert {item.check for item in answers} == {*crash_test.CHECKS}
     assert {item.outcome for item in answers} == {Outcome.UNKNOWN}
 
 
@@ -172,19 +174,19 @@ def best_report(declared, monkeypatch):
         return [Answer(it.check, host.name, Outcome.HOLDS, ("seen",)) for it in checks
                 if it.where(host)]  # fmt: skip
 
-    monkeypatch.setattr(judge, "_judged", judged)
+    monkeypatch.setattr(evaluate, "_judged", judged)
     looked = {
         name: Looked(
             host={},
             answers=[
                 answer
                 for claim in map(passing, item.questions)
-                for answer in judge.answered(claim.check, name, claim.judged)
+                for answer in evaluate.answered(claim.check, name, claim.judged)
             ],
         )
         for name, item in declared.items()
     }
-    return Report.of("payments", declared, looked, judge.judge(declared, looked, NOW), NOW)
+    return Report.of("payments", declared, looked, evaluate.judge(declared, looked, NOW), NOW)
 
 
 def required(report):
@@ -202,9 +204,9 @@ VALUES = {
 
 
 def test_every_weaker_setting_says_which_checks_it_switches_off():
-    assert switches.SWITCHED_OFF.keys() >= WEAKER.keys()
-    named = (*switches.SWITCHED_OFF.values(), switches.BY_PLAINTEXT_PORT,
-             switches.BY_PLAINTEXT_ZOOKEEPER)  # fmt: skip
+    assert switched_off_checks.SWITCHED_OFF.keys() >= WEAKER.keys()
+    named = (*switched_off_checks.SWITCHED_OFF.values(), switched_off_checks.BY_PLAINTEXT_PORT,
+             switched_off_checks.BY_PLAINTEXT_ZOOKEEPER)  # fmt: skip
     assert {id for ids in named for id in ids} <= {check.id for check in evidence.claims()}
 
 
@@ -229,7 +231,7 @@ def test_no_requirement_is_ticked_or_dropped_when_a_setting_switches_its_check_o
     runs = [{(it.check.id, it.host) for it in report.answers if it.outcome is Outcome.HOLDS}
             for report in (strict, weak)]  # fmt: skip
     lost = {id for id, _ in runs[0] - runs[1]}
-    assert lost == {*switches.SWITCHED_OFF.get(setting, lost)}
+    assert lost == {*switched_off_checks.SWITCHED_OFF.get(setting, lost)}
     assert lost or setting in WEAKER
     for code, item in before.items():
         if lost & {*item["claims"]}:
@@ -258,7 +260,7 @@ def test_a_finding_is_reported_beside_the_setting_that_weakens_its_check(tmp_pat
     host = hosts(tmp_path, hardening_kdump_allowed=True)["brokers1"]
     (check,) = host.switched_off
     finding = Answer(check, host.name, Outcome.FINDING, ("sleep.target is not masked",))
-    found = judge.judge({host.name: host}, {host.name: Looked(answers=[finding])}, NOW)
+    found = evaluate.judge({host.name: host}, {host.name: Looked(answers=[finding])}, NOW)
     assert [it.outcome for it in found if it.check == check] == [Outcome.FINDING, Outcome.OFF]
 
 

@@ -12,9 +12,9 @@ from rich.console import Console
 
 from strongbox import version
 from strongbox.engine.plan import Kind, PathState
-from strongbox.roles.evidence.kept import filed
 from strongbox.roles.evidence.model import Answer, Check, Looked, Outcome
 from strongbox.roles.evidence.report import Report, show, write
+from strongbox.roles.evidence.stored_reports import filed
 from tests.unit.test_evidence_checks import declared
 
 NOW = datetime.datetime(2030, 5, 1, 12, 0, tzinfo=datetime.UTC)

@@ -8,7 +8,7 @@ import pytest
 from cryptography.hazmat.primitives.serialization import Encoding
 
 from strongbox.engine.listener import LOGIN, Listener
-from strongbox.roles.evidence import judge
+from strongbox.roles.evidence import evaluate
 from strongbox.roles.evidence.model import KeyStore, Looked, Outcome
 from strongbox.roles.tls import leaf
 from strongbox.roles.tls.leaf import AuthorityName
@@ -58,7 +58,7 @@ def outcomes(first, second=None, listener=LISTENER):
         for name, said in (("zk1", first), ("zk2", second or answer()))
     }
     found = {}
-    for item in judge.judge(hosts(listener), looked, NOW):
+    for item in evaluate.judge(hosts(listener), looked, NOW):
         if item.host == "kafka1" and item.check.id.startswith("wire."):
             found.setdefault(item.check.id, set()).add(item.outcome)
     return {check: outcomes for check, outcomes in found.items() if outcomes != {Outcome.HOLDS}}
@@ -101,15 +101,15 @@ def test_a_port_with_a_server_name_must_show_that_name():
 def test_with_an_external_ca_the_validation_of_the_chain_decides(roots, untrusted, outcome):
     cluster = hosts(replace(LISTENER, authority="clients"))
     cluster["kafka1"] = replace(cluster["kafka1"], external_roots={"clients": roots})
-    assert [target.roots for target in judge.targets(cluster, "zk1")] == [roots]
+    assert [target.roots for target in evaluate.targets(cluster, "zk1")] == [roots]
     looked = {"zk1": Looked(wire={"answers": [answer() | {"untrusted": untrusted}]})}
-    found = [it for it in judge.judge(cluster, looked, NOW) if it.check.id == "wire.issuer"]
+    found = [it for it in evaluate.judge(cluster, looked, NOW) if it.check.id == "wire.issuer"]
     assert [it.outcome for it in found if it.host == "kafka1"] == [outcome]
 
 
 def test_a_key_exchange_group_is_reported_as_a_preference():
     looked = {"zk1": Looked(wire={"answers": [answer() | {"group": "X25519MLKEM768"}]})}
-    found = next(it for it in judge.judge(hosts(), looked, NOW) if it.check.id == "wire.cipher")
+    found = next(it for it in evaluate.judge(hosts(), looked, NOW) if it.check.id == "wire.cipher")
     assert found.evidence == (
         "port 9093 from 1 host: TLS_AES_256_GCM_SHA384 (key exchange: offers hybrid, "
         "X25519MLKEM768)",
@@ -219,7 +219,7 @@ def test_without_the_authorities_nothing_is_said_of_issuers():
     declared_hosts["kafka1"] = declared(listeners=[LISTENER])
     looked = {"zk1": Looked(wire={"answers": [answer()]})}
     (found,) = [
-        item for item in judge.judge(declared_hosts, looked, NOW) if item.check.id == "wire.issuer"
+        item for item in evaluate.judge(declared_hosts, looked, NOW) if item.check.id == "wire.issuer"
         and item.host == "kafka1"
     ]  # fmt: skip
     assert found.outcome is Outcome.UNKNOWN
@@ -227,17 +227,17 @@ def test_without_the_authorities_nothing_is_said_of_issuers():
 
 def test_hosts_begin_at_different_ports():
     names = {name: declared(name) for name in ("a", "b", "c")}
-    assert [item.host for item in judge.targets(names, "b")] == ["c", "a"]
-    assert [item.host for item in judge.targets(names, "c")] == ["a", "b"]
+    assert [item.host for item in evaluate.targets(names, "b")] == ["c", "a"]
+    assert [item.host for item in evaluate.targets(names, "c")] == ["a", "b"]
 
 
 def test_of_many_hosts_a_few_try_what_must_be_refused():
     names = {f"h{number:02}": declared(f"h{number:02}") for number in range(24)}
     trying = [
-        asking for asking in names for item in judge.targets(names, asking)
+        asking for asking in names for item in evaluate.targets(names, asking)
         if item.host == "h07" and item.refusals
     ]  # fmt: skip
-    assert len(trying) == judge.ASKERS
+    assert len(trying) == evaluate.ASKERS
 
 
 def test_somebody_who_must_be_refused_is_among_them():
@@ -255,7 +255,7 @@ def test_somebody_who_must_be_refused_is_among_them():
     }
     broker = declared("kafka1", identities={"cluster": identity, "zookeeper": identity})
     names = {"kafka1": broker, **members}
-    tried = {item.host for item in judge.targets(names, "kafka1") if item.refusals}
+    tried = {item.host for item in evaluate.targets(names, "kafka1") if item.refusals}
     assert tried == members.keys()
 
 
@@ -263,8 +263,8 @@ def test_hosts_of_each_service_try_what_must_be_refused():
     """A firewall may let only some services reach a port."""
     units = {f"{unit}{number}": unit for unit in ("kafka", "zookeeper") for number in (1, 2, 3)}
     names = {name: declared(name, unit=unit) for name, unit in units.items()}
-    trying = {(asking, item.host) for asking in names for item in judge.targets(names, asking)
+    trying = {(asking, item.host) for asking in names for item in evaluate.targets(names, asking)
               if item.refusals}  # fmt: skip
     for name in names:
         found = [units[asking] for asking, host in trying if host == name]
-        assert sorted(found) == ["kafka"] * judge.ASKERS + ["zookeeper"] * judge.ASKERS
+        assert sorted(found) == ["kafka"] * evaluate.ASKERS + ["zookeeper"] * evaluate.ASKERS

@@ -11,8 +11,8 @@ from strongbox.roles.hardening.files import NO_DUMPS
 from strongbox.roles.hardening.host import clock
 from strongbox.roles.hardening.host.clock import time_source
 from strongbox.roles.hardening.host.kernel import Kernel, Swap, in_force
-from strongbox.roles.hardening.part import Hardening
 from strongbox.roles.hardening.plan import SLEEP_TARGETS, sysctl
+from strongbox.roles.hardening.role import Hardening
 from strongbox.roles.hardening.settings import HardeningSettings
 
 SETTINGS = HardeningSettings()

@@ -12,7 +12,7 @@ from strongbox.roles.hardening.files import HardenedHost
 from strongbox.roles.hardening.host import kernel as host
 from strongbox.roles.hardening.host.heap import heap
 from strongbox.roles.hardening.host.kernel import Swap, kernel
-from strongbox.roles.hardening.host.loose import loose
+from strongbox.roles.hardening.host.permissions import loose
 from strongbox.roles.hardening.settings import HardeningSettings
 
 PROC = Path("/proc/sys")

@@ -9,9 +9,9 @@ from pathlib import Path
 import pytest
 
 from strongbox.operator_io.errors import OperatorError
-from strongbox.roles.hardening import heap
+from strongbox.roles.hardening import heap_dumper
 from strongbox.roles.hardening.files import HardenedHost
-from strongbox.roles.hardening.heap import Process, check, named
+from strongbox.roles.hardening.heap_dumper import Process, check, named
 from strongbox.roles.hardening.settings import HardeningSettings
 from strongbox.system.package_managers import Apt
 
@@ -30,7 +30,7 @@ RIGHT = Process(pid=7, ptrace_scope=2, dump=False, free_kib=2048, process_kib=10
 def test_a_running_service_on_an_encrypted_volume():
     check(NODE, RIGHT)
     check(NODE, replace(RIGHT, ptrace_scope=-1))
-    assert heap.path(NODE) == "/srv/strongbox/kafka/heap-dump/kafka.hprof"
+    assert heap_dumper.path(NODE) == "/srv/strongbox/kafka/heap-dump/kafka.hprof"
 
 
 @pytest.mark.parametrize(
@@ -65,7 +65,7 @@ def test_a_debugger_that_a_failed_attempt_has_left_still_goes(tmp_path):
     for name in ("cat", "chmod", "date", "grep", "mkdir", "rm", "uname"):
         (tools / name).symlink_to(str(shutil.which(name)))
     (tmp_path / "root").mkdir()
-    script = heap.SCRIPT.replace("/etc/systemd/system/strongbox-heap-dump", str(remover))
+    script = heap_dumper.SCRIPT.replace("/etc/systemd/system/strongbox-heap-dump", str(remover))
     words = ["kafka", "root", str(tmp_path / "root/dump/file"), "0", "java"]
     words += [Apt().install(["gdb-minimal"]), Apt().remove("gdb-minimal")]
 

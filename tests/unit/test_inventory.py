@@ -20,11 +20,11 @@ from strongbox.compliance.crypto_assets import Listing
 from strongbox.engine import bundler
 from strongbox.engine.listener import Listener
 from strongbox.protocol import tls_hello
-from strongbox.roles.evidence import kept, part, port_assets
+from strongbox.roles.evidence import port_assets, role, stored_reports
+from strongbox.roles.evidence.host import cipher_suites, port_scan
 from strongbox.roles.evidence.model import Looked
-from strongbox.roles.evidence.probes import ask, suites
 from strongbox.roles.evidence.report import Report, write
-from strongbox.roles.volumes.assets import luks_keys
+from strongbox.roles.volumes.crypto_assets import luks_keys
 from strongbox.roles.volumes.token import Purpose
 from strongbox.site import site as site_of
 from tests.cbom import validated
@@ -44,7 +44,7 @@ def probed(context):
     """Run the program as a host does, and list the server as port 9093."""
     with listener(context) as target:
         said = subprocess.run(
-            [sys.executable, "-I", "-c", bundler.program(Path(suites.__file__))],
+            [sys.executable, "-I", "-c", bundler.program(Path(cipher_suites.__file__))],
             input=json.dumps({"ports": [target]}), capture_output=True, text=True, check=True,
         )  # fmt: skip
     host = declared("kafka1", listeners=[Listener(9093, "kafka", "cluster", "INTERNAL")])
@@ -80,7 +80,7 @@ def test_the_cbom_changes_with_a_listener_s_suites_and_with_nothing_else(identit
     assert "TLS_AES_256_GCM_SHA384" in new.suites and new.key_exchange == "classical"
     assert (old.version, old.suites) == (
         "1.2",
-        (suites.SUITES_12[0xC02B], suites.SUITES_12[0xC02C]),
+        (cipher_suites.SUITES_12[0xC02B], cipher_suites.SUITES_12[0xC02C]),
     )
 
 
@@ -151,15 +151,17 @@ def test_reports_remember_since_when_an_undated_key_is_listed(tmp_path):
     listing, place = Listing(tuple(luks_keys(volume.keys, volume.header()))), tmp_path / "payments"
     for days, keys in enumerate((listing, Listing(), listing)):  # the host is down on one day
         time = NOW + datetime.timedelta(days=days)
-        last = write(report(keys, time, first_listed=kept.first_listed(place)), str(tmp_path))
-    assert kept.first_listed(place) == {key.id: NOW.date() for key in listing.assets}
+        last = write(
+            report(keys, time, first_listed=stored_reports.first_listed(place)), str(tmp_path)
+        )
+    assert stored_reports.first_listed(place) == {key.id: NOW.date() for key in listing.assets}
     assert f"unknown, in reports since {NOW.date()}" in (last / "report.html").read_text()
 
 
 def test_reports_of_releases_have_no_inventory_and_still_count():
     (place,) = (Path(__file__).parents[1] / "data/released/evidence").glob("*/")
-    assert kept.first_listed(place) == {}
-    assert kept.filed(place).reports
+    assert stored_reports.first_listed(place) == {}
+    assert stored_reports.filed(place).reports
 
 
 @contextmanager
@@ -209,7 +211,7 @@ HYBRID, X25519 = 0x11EC, 0x001D
 
 def enumerated(target):
     host = declared("kafka1", listeners=[Listener(9093, "kafka", "cluster", "INTERNAL")])
-    return port_assets.port_assets(host, {"ports": [suites.enumerate_port(target)]})
+    return port_assets.port_assets(host, {"ports": [cipher_suites.enumerate_port(target)]})
 
 
 @pytest.mark.parametrize("refusal", [ALERT, b""], ids=["alert", "close"])
@@ -240,7 +242,7 @@ def test_a_port_that_stops_answering_is_a_gap_and_never_hybrid_only(limit):
 
 
 def test_each_weak_suite_that_a_check_offers_has_a_name():
-    assert {*ask._WEAK, *ask._STRONG} <= {*suites.SUITES_12}
+    assert {*port_scan._WEAK, *port_scan._STRONG} <= {*cipher_suites.SUITES_12}
 
 
 @pytest.mark.parametrize(
@@ -262,7 +264,7 @@ def test_a_report_with_a_modified_file_does_not_count(tmp_path, name, change, wo
         path.unlink()
     elif change != "edit":
         sums.write_text(sums.read_text().replace(old, new))
-    reports, unread = kept.filed(folder.parent)
+    reports, unread = stored_reports.filed(folder.parent)
     assert bool(reports) != bool(words) and words in unread.get(folder.name, "")
 
 
@@ -285,8 +287,8 @@ def test_ssh_is_listed_as_classical(monkeypatch, tmp_path):
         transport.start_client()
         connector = SimpleNamespace(client=SimpleNamespace(get_transport=lambda: transport))
         hosts = {"kafka1": SimpleNamespace(connector=connector)}
-        monkeypatch.setattr(part, "inventory", SimpleNamespace(get_host=hosts.get))
-        listing = Listing(tuple(part.Ssh(SimpleNamespace(name="kafka1")).assets))
+        monkeypatch.setattr(role, "inventory", SimpleNamespace(get_host=hosts.get))
+        listing = Listing(tuple(role.Ssh(SimpleNamespace(name="kafka1")).assets))
     found = report(listing)
     assert found.inventory.classical == {"Key exchange": "SSH", "Signatures": "SSH host key"}
     assert f"key/ssh-{key.fingerprint}" in json.dumps(cbom(found, tmp_path))

@@ -23,8 +23,8 @@ from hypothesis import strategies as st
 from strongbox.engine.settings import CommonSettings
 from strongbox.protocol import kafka_api
 from strongbox.protocol.kafka_api import Metadata, PartitionState
-from strongbox.roles.kafka import ask_brokers
 from strongbox.roles.kafka.commands import ask_command
+from strongbox.roles.kafka.host import partition_state
 from strongbox.roles.kafka.layout import Stores
 from strongbox.roles.tls import leaf
 from strongbox.roles.tls.leaf import AuthorityName
@@ -305,20 +305,23 @@ def test_a_broker_that_has_lost_the_controllers_is_not_believed(stores, until):
 
 
 def test_nobody_can_tell_when_all_have_lost_the_controllers(monkeypatch):
-    monkeypatch.setattr(ask_brokers, "_PAUSE_S", 0)
-    told = {ask_brokers.cluster: CLUSTER_OF_TWO, ask_brokers.active: kafka_api.quorum(following())}
-    monkeypatch.setattr(ask_brokers, "first_answer", lambda _, of: told[of])
+    monkeypatch.setattr(partition_state, "_PAUSE_S", 0)
+    told = {
+        partition_state.cluster: CLUSTER_OF_TWO,
+        partition_state.active: kafka_api.quorum(following()),
+    }
+    monkeypatch.setattr(partition_state, "first_answer", lambda _, of: told[of])
     with pytest.raises(OSError, match="no reachable broker has caught up"):
-        ask_brokers.informed({"quorum": ["controller:9096"], "servers": list(BOTH.values())})
+        partition_state.informed({"quorum": ["controller:9096"], "servers": list(BOTH.values())})
 
 
 def test_a_broker_that_is_a_controller_too_has_all_metadata(monkeypatch):
     """It has a vote, and follows nobody."""
     both = replace(CLUSTER_OF_TWO, brokers={1001: "old:9092"})
-    told = {ask_brokers.cluster: both, ask_brokers.active: kafka_api.quorum(ACTIVE)}
-    monkeypatch.setattr(ask_brokers, "first_answer", lambda _, of: told[of])
+    told = {partition_state.cluster: both, partition_state.active: kafka_api.quorum(ACTIVE)}
+    monkeypatch.setattr(partition_state, "first_answer", lambda _, of: told[of])
     asked = {"quorum": ["old:9093"], "servers": ["new:9092", "old:9092"]}
-    assert ask_brokers.informed(asked)["servers"] == ["old:9092"]
+    assert partition_state.informed(asked)["servers"] == ["old:9092"]
 
 
 IDS = st.integers(1, 4)
@@ -333,4 +336,4 @@ PARTITIONS = st.lists(
 def test_in_sync_is_in_sync_everywhere(partitions, broker):
     known = Metadata(BOTH, 1, partitions)
     behind = [item for item in partitions if broker in item.replicas and broker not in item.isr]
-    assert ask_brokers.in_sync(known, broker) == (broker in (1, 2) and not behind)
+    assert partition_state.in_sync(known, broker) == (broker in (1, 2) and not behind)

@@ -12,11 +12,11 @@ from hypothesis import strategies as st
 
 from strongbox.engine.settings import CommonSettings, SettingsError
 from strongbox.roles.kafka import files
+from strongbox.roles.kafka.cli_tools import TOOLS
 from strongbox.roles.kafka.commands import ready_command
 from strongbox.roles.kafka.files import started_with, wanted
 from strongbox.roles.kafka.layout import CHROOT, BrokerHost, Layout, Stores
 from strongbox.roles.kafka.settings import KafkaSettings
-from strongbox.roles.kafka.tools import TOOLS
 from strongbox.roles.tls.stores import StoreType, paths
 from strongbox.services.kafka_node import Ensemble, Quorum
 from tests import signing_ca

@@ -36,13 +36,13 @@ from tests.unit.tls_support import canary
 
 NAMES = [f"@fake/kafka{number}" for number in (1, 2, 3)]
 STORES = "0" * 64
-ASKED = '"servers"'  # in the question that `ask_brokers.py` gets
+ASKED = '"servers"'  # in the question that `partition_state.py` gets
 
 
 def described(
     replicas: Sequence[int] = (1, 2, 3), isr: Sequence[int] = (1, 2, 3), leader: int | None = 2
 ) -> str:
-    """What `ask_brokers.py` prints of a cluster with one partition."""
+    """What `partition_state.py` prints of a cluster with one partition."""
     return json.dumps({"controller": 1, "partitions": [["t", 0, leader, replicas, isr, 2, 2]]})
 
 

@@ -6,7 +6,7 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from strongbox.roles.kafka.largest import sizes
+from strongbox.roles.kafka.host.topic_sizes import sizes
 from strongbox.roles.kafka.plan import (
     Partition,
     Reason,

@@ -10,11 +10,12 @@ from strongbox.engine.facts import END
 from strongbox.engine.settings import SettingsError
 from strongbox.roles.ebs import discover
 from strongbox.roles.ebs.model import Instance
-from strongbox.roles.kafka import ask_brokers, operations
+from strongbox.roles.kafka import operations
 from strongbox.roles.kafka.facts import ClusterState, Told
 from strongbox.roles.kafka.files import properties, started_with
+from strongbox.roles.kafka.host import partition_state
 from strongbox.roles.kafka.plan import Partition
-from strongbox.roles.kafka.racks import judge
+from strongbox.roles.kafka.rack_check import judge
 from strongbox.roles.kafka.settings import problems
 from tests.unit.test_controller_files import in_kraft
 from tests.unit.test_kafka_operations import NAMES, Run, answers, broker, brokers, observed
@@ -128,7 +129,7 @@ def test_the_check_does_not_pass_without_an_answer():
 
 def test_a_long_answer_is_compressed_and_read_back():
     rows = [["orders", number, 1, [1, 2, 3], [1, 2, 3], None, 2] for number in range(3000)]
-    line = ask_brokers.answer_line({"controller": 1, "partitions": rows, "racks": [[1, "a"]]})
+    line = partition_state.answer_line({"controller": 1, "partitions": rows, "racks": [[1, "a"]]})
     assert len(line) < 20_000
     found = ClusterState().process([line, END])
     assert [item.number for item in found.partitions] == [*range(3000)]

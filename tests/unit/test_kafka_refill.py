@@ -7,7 +7,7 @@ import pytest
 from pyinfra.api.exceptions import OperationError
 
 from strongbox.protocol.kafka_api import Metadata, PartitionState
-from strongbox.roles.kafka import refill
+from strongbox.roles.kafka.host import resync_estimate
 from strongbox.roles.kafka.operations import KAFKA
 from strongbox.services.kafka_node import identity
 from strongbox.services.lifecycle import start
@@ -26,7 +26,7 @@ def test_what_a_broker_lacks_comes_from_its_leaders(stores, tmp_path, monkeypatc
     answers = {listeners.DESCRIBE_LOG_DIRS: log_dirs_answer(*names, old=True)}
     (tmp_path / "b" / "here-0").mkdir(parents=True)
     disk = SimpleNamespace(f_bavail=3, f_frsize=4096)
-    monkeypatch.setattr(refill.os, "statvfs", lambda _: disk)
+    monkeypatch.setattr(resync_estimate.os, "statvfs", lambda _: disk)
     with listeners.broker(stores, answers) as port, listeners.nobody() as (_, down):
         known = Metadata({1: f"localhost:{down}", 2: f"localhost:{port}"}, 2, [
             PartitionState("orders", 0, 2, [1, 2], [2]),
@@ -37,7 +37,7 @@ def test_what_a_broker_lacks_comes_from_its_leaders(stores, tmp_path, monkeypatc
         answers[listeners.METADATA] = cluster_answer(known)
         question = {"broker": 1, "servers": [f"localhost:{down}", f"localhost:{port}"],
                     **identity(stores.internal)}  # fmt: skip
-        refill.main(question, str(tmp_path), str(tmp_path / "b"))  # both are on one disk
+        resync_estimate.main(question, str(tmp_path), str(tmp_path / "b"))  # both are on one disk
     told = json.loads(capsys.readouterr().out)
     assert told == {"free": 3 * 4096, "topics": {"orders": 1 << 40}}
 

@@ -3,7 +3,7 @@ from types import SimpleNamespace
 import pytest
 
 from strongbox.engine.settings import SettingsError
-from strongbox.roles.kafka import applications
+from strongbox.roles.kafka import external_principals
 from strongbox.roles.kafka.settings import KafkaSettings, problems
 from strongbox.roles.zookeeper.settings import ZookeeperSettings
 from strongbox.site import evidence
@@ -120,7 +120,7 @@ def test_a_subject_is_taken_as_openssl_prints_it_and_listed_as_java_does():
         "payroll": r"postalCode=80331+CN=\ payroll ltd.,jurisdictionC=DE,SN=M\C3\BCller",
     }
     settings = load(kafka_listeners={"COMPANY": company(applications=written)})
-    assert applications.listed(settings.outside, {}).decode().splitlines() == [
+    assert external_principals.listed(settings.outside, {}).decode().splitlines() == [
         f"COMPANY billing {SUBJECT}",
         "COMPANY billing CN=billing,O=Example Bank",
         r"COMPANY orders emailAddress=a@b.test,STREET=x,CN=Müller\, S\=1",

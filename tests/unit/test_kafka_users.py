@@ -8,8 +8,8 @@ from strongbox.engine.settings import SettingsError
 from strongbox.operator_io.secret_source import SecretError
 from strongbox.protocol import kafka_api, scram
 from strongbox.protocol.kafka_api import AUTHENTICATE, HANDSHAKE, FrameError
-from strongbox.roles.kafka import set_users
-from strongbox.roles.kafka.users import passwords
+from strongbox.roles.kafka.host import scram_users
+from strongbox.roles.kafka.scram_passwords import passwords
 from tests.unit.test_common_frames import answered
 from tests.unit.test_kafka_settings import cluster, load, problems
 from tests.unit.tls_support import canary
@@ -94,8 +94,8 @@ def test_the_active_controller_is_asked_whichever_it_is(monkeypatch, other):
             raise other
         yield lambda _: answered(kafka_api._ALTER_USERS, [])
 
-    monkeypatch.setattr(set_users, "identified", lambda _: talk)
-    set_users.alter({"servers": ["kafka1:9093", "kafka3:9093", "kafka2:9093"]}, [], {})
+    monkeypatch.setattr(scram_users, "identified", lambda _: talk)
+    scram_users.alter({"servers": ["kafka1:9093", "kafka3:9093", "kafka2:9093"]}, [], {})
     assert asked == ["kafka1:9093", "kafka3:9093"]
 
 
@@ -103,17 +103,17 @@ def test_another_refusal_is_told_at_once(monkeypatch):
     def refuse(*_):
         raise FrameError("may not", 31)
 
-    monkeypatch.setattr(set_users, "identified", lambda _: refuse)
+    monkeypatch.setattr(scram_users, "identified", lambda _: refuse)
     with pytest.raises(FrameError, match="may not"):
-        set_users.alter({"servers": ["kafka1:9093"]}, [], {})
+        scram_users.alter({"servers": ["kafka1:9093"]}, [], {})
 
 
 def test_no_request_changes_a_user_twice():
     slots = [("a", "SCRAM-SHA-512"), ("b", "SCRAM-SHA-256"), ("a", "SCRAM-SHA-256")]
-    assert set_users.apart(slots) == [slots[:2], slots[2:]]
-    assert set_users.apart([]) == []
+    assert scram_users.apart(slots) == [slots[:2], slots[2:]]
+    assert scram_users.apart([]) == []
     new, gone = [("b", "SCRAM-SHA-256"), ("a", "SCRAM-SHA-512")], ("a", "SCRAM-SHA-256")
-    assert set_users.apart([*new, gone]) == [new, [gone]]
+    assert scram_users.apart([*new, gone]) == [new, [gone]]
 
 
 # The exchange in RFC 7677.

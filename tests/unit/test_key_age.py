@@ -15,22 +15,22 @@ from strongbox.compliance.checks import CouldNotLook
 from strongbox.compliance.crypto_assets import AES_256, Key, KeyKind, Listing, all_of, collect
 from strongbox.compliance.cryptoperiods import Cryptoperiods, today
 from strongbox.engine.settings import SettingsError
-from strongbox.roles.custody import identity
-from strongbox.roles.custody.assets import wrapping_keys
-from strongbox.roles.custody.service_keys import shared_kms_key
-from strongbox.roles.evidence import judge
+from strongbox.roles.custody import age_identity
+from strongbox.roles.custody.crypto_assets import wrapping_keys
+from strongbox.roles.custody.inventory_entries import shared_kms_key
+from strongbox.roles.evidence import evaluate
 from strongbox.roles.evidence.key_age import KEY_AGE, check_ages, due_metrics
 from strongbox.roles.evidence.model import Outcome
 from strongbox.roles.evidence.report import show, write
-from strongbox.roles.messages.part import Messages
+from strongbox.roles.messages.role import Messages
 from strongbox.roles.tls import assets as tls_assets
 from strongbox.roles.tls import authority, identities, leaf, new_authority
 from strongbox.roles.tls.keys import KeyType, generate
 from strongbox.roles.tls.passphrase import Passphrase
 from strongbox.roles.volumes import evidence as volume_evidence
-from strongbox.roles.volumes.assets import due_purposes, luks_keys
+from strongbox.roles.volumes.crypto_assets import due_purposes, luks_keys
 from strongbox.roles.volumes.keys import plan
-from strongbox.roles.volumes.part import Volumes
+from strongbox.roles.volumes.role import Volumes
 from strongbox.roles.volumes.token import Purpose
 from strongbox.site import site as site_of
 from tests.unit.custody_support import bao as bao
@@ -55,7 +55,7 @@ def ago(days):
 
 def judged(keys, days=EVERY_KIND, dates=(), listed=()):
     periods, listing = Cryptoperiods(days, dict(dates)), collect(lambda: keys)
-    (answer,) = judge.answered(
+    (answer,) = evaluate.answered(
         KEY_AGE, "host", lambda: check_ages(listing, periods, dict(listed), today())
     )
     return answer
@@ -219,9 +219,9 @@ def test_an_age_recipient(site, kind):
     assert of_kind(kind, broker(site, **topics)).outcome is Outcome.UNKNOWN
     steps = rotation(of_kind(kind, broker(site, **topics, evidence_key_dates={old: THEN.date()})))
     (setting,) = re.findall(r"\w+_recipients", steps)
-    new = identity.create(site.folder / "new.age")
+    new = age_identity.create(site.folder / "new.age")
     if kind == "wrapping":
-        assert f"`{identity.MAKE}`" in steps
+        assert f"`{age_identity.MAKE}`" in steps
         changed = {setting: [new]}
     else:
         assert "`python -m strongbox_messages reader FILE`" in steps and "custody" not in steps

@@ -14,9 +14,9 @@ import pytest
 from strongbox.engine.plan import ManagedFile
 from strongbox.engine.settings import SettingsError
 from strongbox.protocol import tls_hello
-from strongbox.roles.evidence import judge, wire_checks
+from strongbox.roles.evidence import evaluate, wire_checks
+from strongbox.roles.evidence.host import port_scan
 from strongbox.roles.evidence.model import Looked, Outcome
-from strongbox.roles.evidence.probes import ask
 from strongbox.roles.tls.check_key_exchange import is_hybrid_only
 from strongbox.services.host import key_exchange as on_host
 from strongbox.services.host.key_exchange import Clients, Process
@@ -207,7 +207,10 @@ def port(*groups, tls12=False, drops=()):
 )
 def test_a_hybrid_port_that_answers_a_classical_client_hello_is_a_finding(groups, tls12, kind):
     with port(*groups, tls12=tls12) as target:
-        said = answer() | {"group": ask.exchange(target), "classical": ask.classical(target)}
+        said = answer() | {
+            "group": port_scan.exchange(target),
+            "classical": port_scan.classical(target),
+        }
     assert wire_checks.key_exchange(said) == kind
     assert outcomes(said, said) == {}
     expected = {} if kind == "hybrid only" else {"wire.hybrid": {Outcome.FINDING}}
@@ -223,7 +226,10 @@ def test_silence_is_no_pass(seen):
 @pytest.mark.parametrize(("groups", "dropped"), [((MLKEM, X25519), 2), ((MLKEM,), 3)])
 def test_a_dropped_connection_is_no_refusal(groups, dropped):
     with port(*groups, tls12=dropped == 3, drops=[dropped]) as target:
-        said = answer() | {"group": ask.exchange(target), "classical": ask.classical(target)}
+        said = answer() | {
+            "group": port_scan.exchange(target),
+            "classical": port_scan.classical(target),
+        }
     assert wire_checks.key_exchange(said) == "offers hybrid"
     found = outcomes(said, said, replace(LISTENER, hybrid=True))
     assert found == {"wire.hybrid": {Outcome.UNKNOWN}}
@@ -237,7 +243,7 @@ def test_check_py_takes_no_dropped_connection_for_a_refusal():
 def test_the_report_names_what_stays_classical():
     said = answer() | {"group": "X25519MLKEM768", "classical": ""}
     hosts = test_evidence_wire.hosts(replace(LISTENER, hybrid=True))
-    found = judge.judge(hosts, {"zk1": Looked(wire={"answers": [said]})}, test_evidence_wire.NOW)
+    found = evaluate.judge(hosts, {"zk1": Looked(wire={"answers": [said]})}, test_evidence_wire.NOW)
     ((line,),) = [it.evidence for it in found if it.check.id == "wire.hybrid"]
     assert all(words in line for words in ("hybrid only", "SSH", "age", "signatures"))
 

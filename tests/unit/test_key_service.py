@@ -30,7 +30,7 @@ from hypothesis import strategies as st
 
 from strongbox.engine.plan import Kind, ManagedFile, PathState
 from strongbox.roles.custody import https, kms_host
-from strongbox.roles.custody.custodian import AtBoot
+from strongbox.roles.custody.backend import AtBoot
 from strongbox.roles.custody.protocol import KEY_BYTES, CustodyAway, KeyContext, WrappedKey
 from strongbox.roles.custody.settings import CustodySettings
 from strongbox.roles.custody.vault import policy

@@ -6,11 +6,11 @@ import subprocess
 import pytest
 from pyrage import x25519
 
-from strongbox.roles.evidence.judge import answered
+from strongbox.roles.evidence.evaluate import answered
 from strongbox.roles.evidence.model import Outcome
 from strongbox.roles.messages.evidence import evaluate, judged
 from strongbox.roles.messages.facts import NULL, NewestMessages
-from strongbox.roles.messages.part import MESSAGES
+from strongbox.roles.messages.role import MESSAGES
 
 from .test_messages_bundles import ORDERS, site
 

@@ -8,8 +8,8 @@ from confluent_kafka.admin import AdminClient
 
 from strongbox.cli import message_keys
 from strongbox.cli.command import OneLine
-from strongbox.roles.messages import disabling
-from strongbox.roles.messages.disabling import DisablingError
+from strongbox.roles.messages import key_disabling
+from strongbox.roles.messages.key_disabling import DisablingError
 from strongbox.roles.messages.settings import MessagesSettings
 from tests.speed import HANGS_S
 from tests.vault import ROOT, serving
@@ -133,7 +133,7 @@ def test_keys_that_are_not_disabled(site, monkeypatch):
          "/none: No such file or directory: .* The file is needed on this machine too"),
     ):  # fmt: skip
         with pytest.raises(DisablingError, match=reason):
-            disabling.find(MessagesSettings(**settings), key, 0, "/none")
+            key_disabling.find(MessagesSettings(**settings), key, 0, "/none")
 
 
 def test_a_key_is_disabled_through_an_agent_on_this_machine(bao, tmp_path):
@@ -148,5 +148,5 @@ def test_a_key_is_disabled_through_an_agent_on_this_machine(bao, tmp_path):
 
     with serving(agent) as address:
         settings = MessagesSettings(vault_address=address)
-        disabling.find(settings, "vault:transit/agent", 0, str(token)).disable()
+        key_disabling.find(settings, "vault:transit/agent", 0, str(token)).disable()
     assert bao.call("transit/keys/agent", "GET")["data"]["min_decryption_version"] == 2

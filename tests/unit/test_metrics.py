@@ -13,8 +13,8 @@ import pytest
 import yaml
 
 from strongbox.engine.settings import SettingsError
-from strongbox.roles.metrics import files, operations, scrape
-from strongbox.roles.metrics.part import Metrics
+from strongbox.roles.metrics import files, monitoring_config, operations
+from strongbox.roles.metrics.role import Metrics
 from strongbox.roles.tls import identities, leaf, reading, stores
 from strongbox.roles.tls.stores import StoreType
 from strongbox.site import exporters
@@ -118,7 +118,7 @@ def test_files_that_are_written_again_are_for_the_same_place(site):
 
 def test_prometheus_of_any_age_reads_its_file():
     """Before release 2.35 it does not start with a `min_version`. Hosts speak TLS 1.3 alone."""
-    written = yaml.safe_load(scrape.files("payments", {}, "/etc")["prometheus.yml"])
+    written = yaml.safe_load(monitoring_config.files("payments", {}, "/etc")["prometheus.yml"])
     keys = {"ca_file", "cert_file", "key_file", "server_name"}
     assert written["scrape_configs"][0]["tls_config"].keys() == keys
 

@@ -8,8 +8,8 @@ from typing import Any
 import pytest
 
 from strongbox.protocol.kafka_api import Folder
-from strongbox.roles.moves.brokers import LeftOver, Seen
-from strongbox.roles.moves.outlook import GIB, MIB, Outlook, Wanted, problems, told
+from strongbox.roles.moves.admin_client import LeftOver, Seen
+from strongbox.roles.moves.move_assessment import GIB, MIB, Outlook, Wanted, problems, told
 from strongbox.roles.moves.plan import Copies, Name
 
 NAMES = {1: "kafka1", 2: "kafka2", 3: "kafka3", 4: "kafka4"}

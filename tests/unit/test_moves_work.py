@@ -13,9 +13,9 @@ import pytest
 
 from strongbox.protocol import kafka_api
 from strongbox.protocol.kafka_api import FrameError, Metadata, PartitionState
-from strongbox.roles.moves import brokers, operations, work
-from strongbox.roles.moves.brokers import LeftOver, Relay
-from strongbox.roles.moves.outlook import Outlook, Wanted
+from strongbox.roles.moves import admin_client, executor, operations
+from strongbox.roles.moves.admin_client import LeftOver, Relay
+from strongbox.roles.moves.move_assessment import Outlook, Wanted
 from strongbox.roles.moves.plan import Name
 from tests.unit.test_common_frames import (
     answered,
@@ -41,11 +41,11 @@ class Kafka:
             METADATA: self.metadata, REASSIGN: self.reassign, REASSIGNMENTS: self.reassignments,
             CONFIGS: lambda: answered(kafka_api._DESCRIBE_CONFIGS, []),
             DISKS: lambda: log_dirs_answer("orders"),
-            ELECT: lambda: answered(brokers._ELECT, 0, []),
+            ELECT: lambda: answered(admin_client._ELECT, 0, []),
             ALTER: lambda: answered(kafka_api.ALTER_CONFIGS, []),
         }  # fmt: skip
-        monkeypatch.setattr(work, "time", self)
-        monkeypatch.setattr(work, "gevent", self)
+        monkeypatch.setattr(executor, "time", self)
+        monkeypatch.setattr(executor, "gevent", self)
 
     def monotonic(self) -> float:
         return self.now
@@ -71,23 +71,23 @@ class Kafka:
     def reassign(self) -> bytes:
         self.replicas, self.looks = [2, 1], 9
         self.fails, self.fails_next = self.fails_next, set()
-        return answered(brokers._REASSIGN, 0, None, [])
+        return answered(admin_client._REASSIGN, 0, None, [])
 
     def reassignments(self) -> bytes:
         if self.looks:
             self.looks -= 1
             self.replicas = [2, 1] if self.looks else [2]
         moving = [("orders", [(0, self.replicas, [2], [1])])] if self.looks else []
-        return answered(brokers._REASSIGNMENTS, 0, None, moving)
+        return answered(admin_client._REASSIGNMENTS, 0, None, moving)
 
 
 def test_a_run_ends_when_all_has_arrived(monkeypatch: pytest.MonkeyPatch) -> None:
     """Also when a broker does not answer right after the last partition has begun to move."""
     kafka = Kafka(monkeypatch)
-    wanted, seen = Wanted(NAMES, off=[1]), brokers.look(kafka.relay)
+    wanted, seen = Wanted(NAMES, off=[1]), admin_client.look(kafka.relay)
     found = Outlook(wanted, seen, {ORDERS: (2,)}, LeftOver((), (), ()))
     kafka.fails_next = {METADATA}
-    assert [*work.move(kafka.relay, found)] == []
+    assert [*executor.move(kafka.relay, found)] == []
     assert (kafka.looks, kafka.replicas) == (0, [2])
 
 
@@ -98,7 +98,7 @@ def test_a_controller_that_has_just_started_may_know_no_partitions(
     kafka = Kafka(monkeypatch)
     kafka.partitions = False
     with pytest.raises(FrameError, match="kafka1:9093 has not received the partitions' metadata"):
-        brokers.look(kafka.relay)
+        admin_client.look(kafka.relay)
 
 
 def test_a_partition_that_arrives_while_it_is_looked_at_has_no_copy_more(
@@ -106,7 +106,7 @@ def test_a_partition_that_arrives_while_it_is_looked_at_has_no_copy_more(
 ) -> None:
     kafka = Kafka(monkeypatch)
     kafka.replicas, kafka.looks = [2, 1], 1
-    assert brokers.look(kafka.relay).partitions[ORDERS].replicas == (2,)
+    assert admin_client.look(kafka.relay).partitions[ORDERS].replicas == (2,)
 
 
 def test_a_partition_that_was_deleted_does_not_move(monkeypatch: pytest.MonkeyPatch) -> None:
@@ -114,7 +114,7 @@ def test_a_partition_that_was_deleted_does_not_move(monkeypatch: pytest.MonkeyPa
     kafka = Kafka(monkeypatch)
     kafka.partitions, kafka.looks = False, 9
     kafka.answers[DISKS] = log_dirs_answer
-    assert brokers.look(kafka.relay).moving == {}
+    assert admin_client.look(kafka.relay).moving == {}
 
 
 def test_half_an_answer_is_none(monkeypatch: pytest.MonkeyPatch) -> None:
@@ -132,7 +132,7 @@ def test_a_topic_whose_settings_are_not_known_does_not_move(
 ) -> None:
     """Its new brokers might delete its messages earlier."""
     kafka = Kafka(monkeypatch)
-    seen = brokers.look(kafka.relay)
+    seen = admin_client.look(kafka.relay)
 
     def said(error: int, *kept: str) -> bytes:
         settings = [
@@ -145,7 +145,7 @@ def test_a_topic_whose_settings_are_not_known_does_not_move(
     answers = iter([said(0, "1000"), said(0, "2000"), said(7)])
     kafka.answers[CONFIGS] = lambda: next(answers)
     with pytest.raises(FrameError, match="timed out"):
-        brokers.taken_from_brokers(kafka.relay, seen, ["orders"])
+        admin_client.taken_from_brokers(kafka.relay, seen, ["orders"])
 
 
 def test_a_setting_that_a_broker_keeps_without_knowing_it_is_taken_back(
@@ -155,8 +155,8 @@ def test_a_setting_that_a_broker_keeps_without_knowing_it_is_taken_back(
     kafka = Kafka(monkeypatch)
     kept = settings_answer([kafka_api.Setting("cordoned.log.dirs", None, kafka_api.OF_BROKER)])
     kafka.answers[CONFIGS] = lambda: kept
-    seen = brokers.look(kafka.relay)
-    assert {*brokers.left_over(kafka.relay, seen).closed} == {1}
+    seen = admin_client.look(kafka.relay)
+    assert {*admin_client.left_over(kafka.relay, seen).closed} == {1}
 
 
 def test_leaders_of_many_partitions_are_elected_some_at_a_time(
@@ -164,8 +164,10 @@ def test_leaders_of_many_partitions_are_elected_some_at_a_time(
 ) -> None:
     """A controller refuses more than 10,000 changes as a whole."""
     sent: list[Any] = []
-    monkeypatch.setattr(brokers, "_ELECT", lambda _ask, _kind, topics, _ms: sent.append(topics))
+    monkeypatch.setattr(
+        admin_client, "_ELECT", lambda _ask, _kind, topics, _ms: sent.append(topics)
+    )
     names = {Name(f"topic {topic}", number) for topic in range(30) for number in range(500)}
-    brokers.elect(lambda _: b"", names)
+    admin_client.elect(lambda _: b"", names)
     assert max(sum(len(numbers) for _, numbers in topics) for topics in sent) < 10_000
     assert {Name(topic, it) for topics in sent for topic, some in topics for it in some} == names

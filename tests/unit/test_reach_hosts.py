@@ -7,7 +7,7 @@ from unittest.mock import MagicMock
 
 from strongbox.declared.cluster import Declared, load
 from strongbox.roles.custody.settings import CUSTODIANS
-from strongbox.roles.hardening import heap
+from strongbox.roles.hardening import heap_dumper
 from strongbox.roles.metrics import files as metrics
 from strongbox.roles.volumes.boot import files as boot
 from strongbox.site.hosts import site
@@ -38,7 +38,7 @@ def test_a_mirror_with_these_packages_is_enough():
             for name in boot.packages(SimpleNamespace(custody=custody, sealed_by="tpm2"))
         ),
         *metrics.PACKAGES,
-        heap.PACKAGE,
+        heap_dumper.PACKAGE,
     ]
     # Of several the first that a release has; a file's path is no package.
     named = [

@@ -12,7 +12,7 @@ from strongbox import cli
 from strongbox.engine import bundler
 from strongbox.protocol import kafka_api
 from strongbox.protocol.run_name import named_run
-from strongbox.roles.access.uses import Use, of_applications
+from strongbox.roles.access.usage import Use, of_applications
 
 
 @pytest.fixture(autouse=True)

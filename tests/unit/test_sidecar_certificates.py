@@ -11,8 +11,8 @@ from dataclasses import replace
 import pytest
 import yaml
 
-from strongbox.roles.audit.part import Audit
-from strongbox.roles.metrics import scrape
+from strongbox.roles.audit.role import Audit
+from strongbox.roles.metrics import monitoring_config
 from strongbox.roles.tls import keys, leaf, stores
 from strongbox.roles.tls.findings import StoreObservation, StoreWanted
 from strongbox.roles.tls.plan import decide
@@ -68,7 +68,7 @@ def handshake(tmp_path):
 
 
 def server_name():
-    written = yaml.safe_load(scrape.files(CLUSTER, {}, "/etc")["prometheus.yml"])
+    written = yaml.safe_load(monitoring_config.files(CLUSTER, {}, "/etc")["prometheus.yml"])
     return written["scrape_configs"][0]["tls_config"]["server_name"]
 
 

@@ -6,7 +6,7 @@ from types import SimpleNamespace
 import pytest
 
 from strongbox.roles.access.operations import UsesNoted
-from strongbox.roles.access.uses import Noted, Use
+from strongbox.roles.access.usage import Noted, Use
 from strongbox.roles.kafka.facts import SeenBroker
 from strongbox.roles.kafka.host.broker import has_kafka_3
 from strongbox.roles.kafka.old_clients import problem

@@ -10,7 +10,7 @@ import pytest
 from cryptography import x509
 from cryptography.hazmat.primitives.serialization import Encoding
 
-from strongbox.roles.custody import custodian
+from strongbox.roles.custody import backend
 from strongbox.roles.tls import stores
 from strongbox.roles.tls.check_client import Problem, pem_in
 from strongbox.roles.tls.external import External, ExternalError
@@ -128,7 +128,7 @@ def test_encoded_pem_is_read_with_any_padding(blanks):
 @pytest.mark.parametrize("content", [lambda: GOOD.public_bytes(Encoding.DER), trustout])
 def test_the_ca_file_of_vault_or_kmip_is_read_in_each_form(tmp_path, content):
     (tmp_path / "ca").write_bytes(content())
-    found = custodian.certificates(str(tmp_path / "ca"), "custody_vault_ca_file")
+    found = backend.certificates(str(tmp_path / "ca"), "custody_vault_ca_file")
     assert x509.load_pem_x509_certificates(found.encode()) == [GOOD]
 
 

@@ -7,8 +7,7 @@ from pathlib import Path
 
 import pytest
 
-from strongbox.roles.common.host import rules
-from strongbox.roles.common.host import trial as on_host
+from strongbox.roles.common.host import policy, self_test
 from strongbox.roles.volumes import scripts
 from strongbox.site import trial
 
@@ -16,8 +15,8 @@ from strongbox.site import trial
 @pytest.fixture
 def tool(tmp_path, monkeypatch):
     """Puts a script in the place of a program."""
-    monkeypatch.setattr(on_host, "_UNIT_FILE", tmp_path / "trial.service")
-    monkeypatch.setattr(rules, "_UNITS", tmp_path)
+    monkeypatch.setattr(self_test, "_UNIT_FILE", tmp_path / "trial.service")
+    monkeypatch.setattr(policy, "_UNITS", tmp_path)
     monkeypatch.setenv("PATH", f"{tmp_path}:{os.environ['PATH']}:/usr/sbin")
 
     def put(name, script):
@@ -25,7 +24,7 @@ def tool(tmp_path, monkeypatch):
         (tmp_path / name).chmod(0o755)
 
     with tempfile.TemporaryDirectory(dir="/dev/shm") as tmpfs:
-        monkeypatch.setattr(on_host, "_WORK", Path(tmpfs, "work"))
+        monkeypatch.setattr(self_test, "_WORK", Path(tmpfs, "work"))
         yield put
 
 
@@ -37,50 +36,50 @@ def old_stat(tool):
 
 def test_the_guard_works_without_coreutils_9(tool):
     old_stat(tool)
-    assert on_host.failures([trial.guard()]) == []
+    assert self_test.failures([trial.guard()]) == []
 
 
 def test_a_guard_that_needs_a_newer_program_fails(tool, monkeypatch):
     old_stat(tool)
     newer = scripts.guard().replace(b"    # As major", b"number=$(stat -c %Hd:%Ld .)\n#")
     monkeypatch.setattr(scripts, "guard", lambda: newer.replace(b"number=$((", b": $((0)) #"))
-    (line,) = on_host.failures([trial.guard()])
+    (line,) = self_test.failures([trial.guard()])
     assert line.startswith("the start guard failed: ") and "(?d:?d)" in line
 
 
 @pytest.mark.skipif(not shutil.which("cryptsetup", path="/usr/sbin"), reason="no cryptsetup")
 def test_cryptsetups_options_are_tried_on_a_file(tool):
-    assert on_host.failures([trial.cryptsetup()]) == []
+    assert self_test.failures([trial.cryptsetup()]) == []
     refuses = "*--token-type*) echo '--token-type: unknown option' >&2; exit 1 ;;"
     tool("cryptsetup", f'case "$*" in {refuses} esac')
-    (line,) = on_host.failures([trial.cryptsetup()])
+    (line,) = self_test.failures([trial.cryptsetup()])
     assert "--token-type: unknown option. To fix it, install cryptsetup 2.4" in line
 
 
 def test_every_failure_is_listed_and_nothing_is_left(tool, tmp_path):
     tool("systemctl", '[ "$1" != start ]')
     tool("journalctl", 'case "$*" in *--follow*) echo no merge >&2; exit 1 ;; esac; echo step USER')
-    on_host._WORK.mkdir()  # as a killed run leaves it
-    programs, sandbox, journal = on_host.failures([
+    self_test._WORK.mkdir()  # as a killed run leaves it
+    programs, sandbox, journal = self_test.failures([
         trial.installed(["sh", "no-such", "nor-this"]), trial.guard(),
         trial.sandbox("kafka", "/usr/bin/java"), trial.journal("kafka"),
     ])  # fmt: skip
     assert "not installed: no-such nor-this" in programs
     assert sandbox.startswith("Java in the service's sandbox failed: step USER")
     assert journal.startswith("the audit log's journal query failed: ") and "no merge" in journal
-    assert not on_host._WORK.exists() and not (tmp_path / "trial.service").exists()
+    assert not self_test._WORK.exists() and not (tmp_path / "trial.service").exists()
 
 
 def test_a_unit_that_systemd_does_not_even_run_refuses_no_host(tool):
     tool("systemctl", "echo Access denied >&2; exit 4")
-    assert on_host.failures([trial.sandbox("kafka", "/usr/bin/java")]) == []
+    assert self_test.failures([trial.sandbox("kafka", "/usr/bin/java")]) == []
 
 
 def test_a_unit_that_systemd_cannot_load_fails_the_trial(tool):
     script = "case $1 in show) echo bad-setting ;; *) echo has a bad setting >&2; exit 1 ;; esac"
     tool("systemctl", script)
     tool("journalctl", "true")
-    (line,) = on_host.failures([trial.sandbox("kafka", "/usr/bin/java")])
+    (line,) = self_test.failures([trial.sandbox("kafka", "/usr/bin/java")])
     assert "has a bad setting" in line
 
 
@@ -89,7 +88,7 @@ def test_a_drop_in_may_name_folders_that_the_run_creates_later(tool, tmp_path):
     text = "[Service]\nReadWritePaths=/srv/x/tiered\nExecPaths=/srv/x/native\nRuntimeDirectory=x\n"
     (tmp_path / "kafka.service.d/own.conf").write_text(text)
     sandbox = trial.sandbox("kafka", "/usr/bin/java")
-    assert on_host.unit_text(sandbox).endswith(sandbox.service)
+    assert self_test.unit_text(sandbox).endswith(sandbox.service)
 
 
 def test_a_drop_in_changes_the_tried_sandbox_and_nothing_else(tool, tmp_path):
@@ -98,4 +97,4 @@ def test_a_drop_in_changes_the_tried_sandbox_and_nothing_else(tool, tmp_path):
     (tmp_path / "kafka.service.d/own.conf").write_text(text)
     sandbox = trial.sandbox("kafka", "/usr/bin/java")
     assert "\nPrivateUsers=yes\n" in sandbox.service
-    assert on_host.unit_text(sandbox).endswith(f"{sandbox.service}PrivateUsers=no\n")
+    assert self_test.unit_text(sandbox).endswith(f"{sandbox.service}PrivateUsers=no\n")

@@ -5,9 +5,9 @@ from itertools import combinations, product
 import pytest
 
 from strongbox.roles.ebs import deploy as ebs
-from strongbox.roles.ebs.swap import Step
-from strongbox.roles.evidence import proof
-from strongbox.roles.evidence.proof import Crashing
+from strongbox.roles.ebs.reencryption_plan import Step
+from strongbox.roles.evidence import crash_test
+from strongbox.roles.evidence.crash_test import Crashing
 from strongbox.services.restart_order import Server, foretold, next_turn
 from tests.unit.test_evidence_checks import declared
 
@@ -97,13 +97,13 @@ def test_disks_are_exchanged_in_their_turns(monkeypatch, leader):
 
 def test_the_leader_is_the_last_to_crash_for_a_proof(monkeypatch):
     crashed = []
-    monkeypatch.setattr(proof, "_listen", lambda hosts, *_: hosts)
-    monkeypatch.setattr(proof, "_crashed", lambda name, _: crashed.append(name))
-    monkeypatch.setattr(proof.judge, "answered", lambda *_: [])
+    monkeypatch.setattr(crash_test, "_listen", lambda hosts, *_: hosts)
+    monkeypatch.setattr(crash_test, "_crashed", lambda name, _: crashed.append(name))
+    monkeypatch.setattr(crash_test.evaluate, "answered", lambda *_: [])
     brokers = {
         name: Crashing(lambda: None, "", 1, (), leads=lambda name=name: name == "a")
         for name in ("b", "a", "c")
     }
     hosts = {name: declared(name) for name in brokers}
-    proof._prove(hosts, brokers, "topic")
+    crash_test._prove(hosts, brokers, "topic")
     assert crashed == ["b", "c", "a"]

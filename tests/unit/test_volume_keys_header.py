@@ -12,7 +12,7 @@ from hypothesis import strategies as st
 
 from strongbox.operator_io.errors import OperatorError
 from strongbox.roles.volumes.keys import erase, plan, reencrypt, restore
-from strongbox.roles.volumes.keys.life import check, look
+from strongbox.roles.volumes.keys.executor import check, look
 from strongbox.roles.volumes.keys.restore import Remedy
 from strongbox.roles.volumes.luks2 import Header, copy_of, read_backup
 from strongbox.roles.volumes.scripts import Result

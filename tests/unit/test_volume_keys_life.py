@@ -14,9 +14,9 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from strongbox.operator_io.errors import OperatorError
-from strongbox.roles.custody.records import Records
+from strongbox.roles.custody.key_backups import Records
 from strongbox.roles.volumes.keys import plan
-from strongbox.roles.volumes.keys.life import Life, formatted
+from strongbox.roles.volumes.keys.executor import Life, formatted
 from strongbox.roles.volumes.keys.pinning import pin_steps
 from strongbox.roles.volumes.keys.plan import Purpose
 from strongbox.roles.volumes.keys.reencrypt import FINISH, Reencryption

@@ -11,7 +11,7 @@ import pytest
 from strongbox.operator_io.errors import OperatorError
 from strongbox.roles.volumes.files import VolumesHost
 from strongbox.roles.volumes.host.disk import Seen
-from strongbox.roles.volumes.keys.life import look
+from strongbox.roles.volumes.keys.executor import look
 from strongbox.roles.volumes.keys.operations import planned
 from strongbox.roles.volumes.luks2 import Header
 from strongbox.roles.volumes.operations import being_set_up

@@ -17,7 +17,7 @@ from botocore.loaders import Loader
 
 from strongbox.engine.plan import Kind, ManagedFile, PathState
 from strongbox.engine.settings import SettingsError
-from strongbox.roles.custody.regions import REGION, kms_endpoint
+from strongbox.roles.custody.aws_regions import REGION, kms_endpoint
 from strongbox.roles.custody.settings import CustodySettings
 from strongbox.roles.volumes.boot import files, key_service, operations
 from strongbox.roles.volumes.boot.files import KeyService

@@ -7,11 +7,11 @@ import pytest
 from pyinfra.api import Config, Inventory, State
 from pyinfra.context import ctx_config, ctx_inventory, ctx_state
 
-from strongbox.roles.custody import tried
-from strongbox.roles.custody.records import Records
+from strongbox.roles.custody import drill_log
+from strongbox.roles.custody.key_backups import Records
 from strongbox.roles.volumes import evidence
 from strongbox.roles.volumes.keys import plan
-from strongbox.roles.volumes.keys.rehearse import untried
+from strongbox.roles.volumes.keys.recovery_drill import untried
 from tests.unit.simulated_volume import SimulatedVolume
 
 KEY, OTHER = (f"arn:aws:kms:eu-central-1:111122223333:key/{name}" for name in ("new", "old"))
@@ -63,5 +63,5 @@ def test_a_key_test_in_the_future_does_not_count(tmp_path, ahead, is_wrong):
     volume.name = "kafka1/main"
     host = Mock(records_dir=tmp_path, volumes=[volume], custody=lambda: Mock(holders=lambda: ["a"]))
     day = datetime.datetime.now(datetime.UTC).date() + datetime.timedelta(ahead)
-    tried.note(tmp_path, ["a"], volume.name, day)
+    drill_log.note(tmp_path, ["a"], volume.name, day)
     assert ["in the future" in line for line in untried(host, 30)] == [True] * is_wrong

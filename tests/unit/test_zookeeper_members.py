@@ -8,7 +8,7 @@ from pathlib import Path
 import pytest
 
 from strongbox.roles.tls.stores import StoreType
-from strongbox.roles.zookeeper import members
+from strongbox.roles.zookeeper import membership
 from strongbox.roles.zookeeper.facts import Peer, SeenMember
 from strongbox.roles.zookeeper.host import member as on_host
 from strongbox.roles.zookeeper.plan import DOWN, Role, ServerState
@@ -55,7 +55,7 @@ def ensemble(**settings):
 
 def problems(of, states):
     settings, seen = ({name: pair[at] for name, pair in of.items()} for at in (0, 1))
-    return members.problems(seen, settings, states)
+    return membership.problems(seen, settings, states)
 
 
 @pytest.fixture

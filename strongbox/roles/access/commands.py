@@ -9,7 +9,7 @@ from pathlib import Path
 from strongbox.engine import bundler
 from strongbox.protocol.kafka_api import Acl
 
-_PROGRAM = Path(__file__).parent / "change.py"
+_PROGRAM = Path(__file__).parent / "host/reconcile.py"
 _LIMIT_S = 3600  # ten thousand ACLs take minutes
 # The `kafka-cli acls` option for each resource type. Brokers issue no delegation tokens.
 _OPTIONS = {"TOPIC": "--topic", "GROUP": "--group", "TRANSACTIONAL_ID": "--transactional-id",

@@ -7,9 +7,9 @@ from collections.abc import Mapping
 from pyinfra import host
 
 from strongbox.engine.operations import in_run, once, refuse
-from strongbox.roles.access.enforcement import Revocations, revocations_restored
 from strongbox.roles.access.operations import access, allowed, compared
 from strongbox.roles.access.plan import Wanted
+from strongbox.roles.access.revocation_sync import Revocations, revocations_restored
 
 
 def declare(wanted: Wanted, questions: Mapping[str, str]) -> None:

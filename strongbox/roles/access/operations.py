@@ -25,10 +25,10 @@ from strongbox.engine.operations import (
     stop_run,
 )
 from strongbox.operator_io.text import few
-from strongbox.roles.access import uses
+from strongbox.roles.access import usage
 from strongbox.roles.access.commands import command
 from strongbox.roles.access.plan import PARTS, Wanted
-from strongbox.roles.access.uses import Noted
+from strongbox.roles.access.usage import Noted
 
 _SHOWN = 50
 _LABELS = {"rights": "ACLs"}
@@ -39,7 +39,7 @@ _LONG_S = 60
 class Compared:
     """The differences between the declared topics, ACLs and quotas and those in Kafka.
 
-    :param changes: a line for each pending change, from `roles.access.words.changed`.
+    :param changes: a line for each pending change, from `roles.access.acl_format.changed`.
     :param refused: a line for each change that Kafka cannot make or would reject.
     :param kept: the number of items that are already as declared, for each of `PARTS`.
     :param others: the undeclared items that are left in place, for each of `PARTS`.
@@ -65,7 +65,7 @@ class UsesNoted(Fact[Noted]):
         return StringCommand(f"cat {file} && echo {END}")
 
     def read(self, lines: list[str]) -> Noted:
-        return uses.read(lines)
+        return usage.read(lines)
 
 
 def compared(name: str, question: str, wanted: Wanted) -> Compared:

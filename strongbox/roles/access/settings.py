@@ -11,7 +11,7 @@ from pydantic import AfterValidator, AliasChoices, BeforeValidator, Field, model
 from strongbox.engine.setting_aliases import RenamedValue
 from strongbox.engine.settings import CLIENT_NAME, Names, RoleSettings, Settings, split_names
 from strongbox.protocol.kafka_api import Acl
-from strongbox.roles.access import words
+from strongbox.roles.access import acl_format
 from strongbox.roles.access.plan import CLUSTER, INTERNAL, PARTS
 from strongbox.services import kafka_configs
 
@@ -150,7 +150,7 @@ class Application(Settings):
 
         def allow_acls(kind: str, names: Iterable[str], *operations: str) -> Iterable[Acl]:
             return (
-                Acl(*words.thing(kind, item), principal, "*", operation, True)
+                Acl(*acl_format.thing(kind, item), principal, "*", operation, True)
                 for item in names
                 for operation in operations
             )
@@ -162,8 +162,8 @@ class Application(Settings):
             *allow_acls("GROUP", groups, "READ"),
             *allow_acls("TRANSACTIONAL_ID", self.transactions, "WRITE", "DESCRIBE"),
             *allow_acls("CLUSTER", [CLUSTER] * self.idempotent, "IDEMPOTENT_WRITE"),
-            *(acl for text in self.may for acl in words.rights(text, principal, True)),
-            *(acl for text in self.may_not for acl in words.rights(text, principal, False)),
+            *(acl for text in self.may for acl in acl_format.rights(text, principal, True)),
+            *(acl for text in self.may_not for acl in acl_format.rights(text, principal, False)),
         }
 
     def also(
@@ -182,7 +182,7 @@ class Application(Settings):
 def _topics(topics: dict[str, Topic]) -> dict[str, Topic]:
     alike: dict[str, str] = {}
     for name in topics:
-        if not words.TOPIC_NAME.fullmatch(name):
+        if not acl_format.TOPIC_NAME.fullmatch(name):
             raise ValueError(
                 f"{name[:80]!r} is not a valid topic name: use letters, digits, '.', '_' and '-'"
             )
@@ -229,7 +229,7 @@ def _quotas(quotas: dict[str, dict[str, float]]) -> dict[str, dict[str, float]]:
                 f"{name[:80]!r}: write {name[:80].replace('<default>', '*')!r}, as '*' stands for "
                 "the default quota here"
             )
-        _somebody(dict(words.entity(name)).get("user") or "*")
+        _somebody(dict(acl_format.entity(name)).get("user") or "*")
         allowed_keys = _OF_ADDRESSES if name.startswith("ip:") else _OF_USERS
         for key, value in values.items():
             if key not in allowed_keys:
@@ -291,7 +291,7 @@ class AccessSettings(RoleSettings):
         access_topics.
         """
         for name in self.delete_topics:
-            if not words.TOPIC_NAME.fullmatch(name):
+            if not acl_format.TOPIC_NAME.fullmatch(name):
                 raise ValueError(
                     f"access_delete_topics: {name[:80]!r} is not a valid topic name: list each "
                     "topic by its full name (letters, digits, '.', '_' and '-'), without wildcards"

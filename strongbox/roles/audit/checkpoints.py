@@ -10,8 +10,8 @@ import re
 from collections.abc import Iterable
 from typing import NamedTuple
 
+from strongbox.roles.audit.event_format import utc
 from strongbox.roles.audit.host.chain import Server
-from strongbox.roles.audit.records import utc
 
 _CHECKPOINT = re.compile(
     r"checkpoint of (\S+ \S+): event (\d+) at (\d{4}-\d\d-\d\d \d\d:\d\d:\d\d) UTC, "

@@ -10,11 +10,11 @@ from strongbox.engine import fact_cache
 from strongbox.engine.fact_cache import recall
 from strongbox.engine.operations import known
 from strongbox.operator_io.secret_source import SecretError, from_command
-from strongbox.roles.audit import records
+from strongbox.roles.audit import event_format
 from strongbox.roles.audit.checkpoints import Checkpoint, by_log, format_checkpoint
 from strongbox.roles.audit.files import CONFIG, AuditHost
-from strongbox.roles.audit.host.arrival import Trail, arrives, new_mark, trail
 from strongbox.roles.audit.host.chain import BEGINS_AFTER, MATCHES
+from strongbox.roles.audit.host.log_status import Trail, arrives, new_mark, trail
 from strongbox.roles.audit.operations import question
 
 LATE_S = 300
@@ -50,7 +50,7 @@ def check_written(seen: Trail, name: str, host: AuditHost) -> Judgement:
             f"(audit_period_s): see journalctl -u {unit}, and check that the volume has space"
         )
     findings += (
-        f"{records.describe_loss(loss)}: see `strongbox help audit`" for loss in seen.losses
+        f"{event_format.describe_loss(loss)}: see `strongbox help audit`" for loss in seen.losses
     )
     unknowns = [f"{unit} is not running, so it writes no audit events"] if seen.is_stopped else []
     text = "a test event was logged, and no log reports a loss"
@@ -71,7 +71,9 @@ def check_chains(seen: Trail, checkpoints: Sequence[Checkpoint], host: AuditHost
         if not log.servers:
             unknowns.append(f"{unit} has no audit events")
         for server in log.servers:
-            findings += (f"{server.name}: {line}" for line in records.breaks(server)[:_MOST_BREAKS])
+            findings += (
+                f"{server.name}: {line}" for line in event_format.breaks(server)[:_MOST_BREAKS]
+            )
             end = "contain the" if server.compared == MATCHES else "were not compared with a"
             evidence.append(
                 f"{counted(server.count, 'event')} {end} checkpoint of an earlier report; "
@@ -95,7 +97,7 @@ def _not_contained(seen: Trail, checkpoints: Sequence[Checkpoint], keep_days: in
     expired_ms = (time.time() - keep_days * _DAY_S) * 1000
     return [
         f"{item.log}: the log no longer contains event {item.sequence} of "
-        f"{records.utc(item.time)} UTC, the previous report's checkpoint: it was deleted early "
+        f"{event_format.utc(item.time)} UTC, the previous report's checkpoint: it was deleted early "
         "(see audit.kept), or the log was replaced"
         for item in checkpoints
         if item.log not in compared and item.time > expired_ms

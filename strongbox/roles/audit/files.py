@@ -25,7 +25,7 @@ from strongbox.services.java_service import templates
 UNIT = "host-audit"
 PROGRAMS = {
     "forward": "/usr/local/lib/strongbox-audit.py",
-    "keep": "/usr/local/lib/strongbox-audit-keep.py",
+    "retention": "/usr/local/lib/strongbox-audit-keep.py",
 }
 CONFIG = f"/etc/strongbox/{UNIT}.json"
 #: The CA certificates that verify the SIEM.
@@ -134,7 +134,7 @@ def wanted(host: AuditHost) -> list[ManagedFile]:
         "config": CONFIG,
         "receiver": host.settings.siem,
     }
-    template_vars |= {"program": PROGRAMS["forward"], "keeper": PROGRAMS["keep"]}
+    template_vars |= {"program": PROGRAMS["forward"], "keeper": PROGRAMS["retention"]}
     managed = [
         ManagedFile(path, program(_HERE / f"host/{name}.py").encode(), "root", "root", "644")
         for name, path in PROGRAMS.items()

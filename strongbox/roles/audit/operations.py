@@ -12,7 +12,7 @@ from strongbox.engine.facts import shell_words
 from strongbox.engine.operations import Commands, changing, observed, settled
 from strongbox.engine.plan import Kind, plan_paths
 from strongbox.roles.audit.files import UNIT, AuditHost, unused, wanted
-from strongbox.roles.audit.host.sender import sends
+from strongbox.roles.audit.host.forwarder_status import sends
 from strongbox.services.systemd import BESIDE_S, start_commands
 
 

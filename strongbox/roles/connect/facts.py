@@ -8,7 +8,7 @@ from strongbox.engine.fact_cache import Question, question
 from strongbox.roles.connect.files import ConnectHost
 from strongbox.roles.connect.host.worker import SeenWorker as SeenWorker
 from strongbox.roles.connect.host.worker import enforced_list, refuses, unwell, worker
-from strongbox.roles.connect.operators import ENFORCED, LIST
+from strongbox.roles.connect.rest_access import ENFORCED, LIST
 
 
 def worker_question(node: ConnectHost) -> Question[SeenWorker]:

@@ -7,7 +7,7 @@ from dataclasses import dataclass, field
 from pathlib import Path
 
 from strongbox.engine.plan import ManagedDirectory, ManagedFile
-from strongbox.roles.connect.operators import LIST, Operators
+from strongbox.roles.connect.rest_access import LIST, Operators
 from strongbox.roles.connect.settings import ConnectSettings
 from strongbox.services.java_service import (
     Folders,

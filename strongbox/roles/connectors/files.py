@@ -8,7 +8,7 @@ import re
 from collections.abc import Callable, Collection, Mapping, Sequence
 from dataclasses import dataclass
 
-from strongbox.roles.connectors import implied
+from strongbox.roles.connectors import implied_access
 from strongbox.roles.connectors.plugins import PluginArchive as PluginArchive
 from strongbox.roles.connectors.settings import Connector
 
@@ -58,7 +58,7 @@ class Workers:
             **self.store_properties(name),
         }
         properties: dict[str, str] = {}
-        for prefix, bootstrap in implied.clients(item).items():
+        for prefix, bootstrap in implied_access.clients(item).items():
             servers = item.settings.get(bootstrap, ",".join(self.brokers))
             is_this_cluster = bootstrap not in item.secrets and broker_hosts & {
                 *map(_host_of, servers.split(","))
@@ -136,10 +136,10 @@ def rights(name: str, item: Connector, group: str) -> list[str]:
     syntax.
     """
     if item.is_sink:
-        return [f"Read group connect-{name}", *implied.acls(item), *item.may]
+        return [f"Read group connect-{name}", *implied_access.acls(item), *item.may]
     return [
         *(f"Write, Describe transactional-id {group}-{name}-{task}" for task in range(item.tasks)),
         f"Read, Write, Create, Describe, DescribeConfigs topic {offsets(group, name)}",
-        *implied.acls(item),
+        *implied_access.acls(item),
         *item.may,
     ]

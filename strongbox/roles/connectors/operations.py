@@ -63,13 +63,13 @@ class Declared:
 
 
 def keep_command(step: str, folder: str, group: str) -> str:
-    return bundler.command(_HERE / "keep.py", _KEEPS_S, step, folder, group)
+    return bundler.command(_HERE / "secret_files.py", _KEEPS_S, step, folder, group)
 
 
 def command(question: Question, step: str, holder: str = "") -> str:
     """Return the shell command that runs one step of `host.change` on a worker, as root."""
     return bundler.command(
-        _HERE / "change.py", _LIMIT_S, json.dumps(question._asdict()), step, holder
+        _HERE / "reconcile.py", _LIMIT_S, json.dumps(question._asdict()), step, holder
     )
 
 

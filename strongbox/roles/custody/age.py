@@ -20,9 +20,9 @@ from pyrage import x25519
 
 from strongbox.engine.settings import Names
 from strongbox.operator_io.secret_source import Source, command_words
-from strongbox.roles.custody import checks, identity
-from strongbox.roles.custody.custodian import Custodian
-from strongbox.roles.custody.identity import Identities
+from strongbox.roles.custody import age_identity, checks
+from strongbox.roles.custody.age_identity import Identities
+from strongbox.roles.custody.backend import Custodian
 from strongbox.roles.custody.protocol import (
     Custody,
     CustodyError,
@@ -46,13 +46,13 @@ def _recipients(values: tuple[str, ...]) -> tuple[str, ...]:
         if value.startswith("age1pq1"):
             raise ValueError(
                 "contains a post-quantum recipient, which is not supported: create another "
-                f"identity with `{identity.MAKE}` or `age-keygen -pq=false`"
+                f"identity with `{age_identity.MAKE}` or `age-keygen -pq=false`"
             )
         if not _RECIPIENT.fullmatch(value):
             raise ValueError(
                 f"must be age recipients (age1 and 58 more characters), but entry {number} is not: "
                 "copy it from the `# public key:` line of its identity file, or create one with "
-                f"`{identity.MAKE}`"
+                f"`{age_identity.MAKE}`"
             )
     return tuple(sorted(set(values)))
 
@@ -70,7 +70,7 @@ class Age(Custodian):
     NEEDS: ClassVar[Mapping[str, str]] = {
         "recipients": (
             "is empty, so nobody could unlock the volumes: list the age recipients "
-            f"(`{identity.MAKE}` creates one)"
+            f"(`{age_identity.MAKE}` creates one)"
         )
     }
     KEEP: ClassVar[tuple[str, ...]] = ("identity_file", "identity_command")
@@ -134,7 +134,7 @@ class AgeCustody(Custody):
         if not self._recipients:
             raise CustodyError(
                 "custody_recipients is empty, so nobody could unwrap the keys: list the age "
-                f"recipients (`{identity.MAKE}` creates one)"
+                f"recipients (`{age_identity.MAKE}` creates one)"
             )
         content = {"context": context.as_dict(), "key": base64.b64encode(key).decode()}
         recipients = []
@@ -185,7 +185,7 @@ class AgeCustody(Custody):
         with self._lock:
             if self._identities is None:
                 try:
-                    self._identities = identity.read(self._source)
+                    self._identities = age_identity.read(self._source)
                 except CustodyError as error:
                     self._identities = error
             if isinstance(self._identities, CustodyError):

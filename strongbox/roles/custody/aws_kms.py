@@ -15,13 +15,13 @@ from typing import TYPE_CHECKING, Any, ClassVar, Self
 
 from pydantic import Field, model_validator
 
-from strongbox.roles.custody.custodian import AtBoot, Custodian, modules
+from strongbox.roles.custody.aws_regions import kms_endpoint
+from strongbox.roles.custody.backend import AtBoot, Custodian, modules
 from strongbox.roles.custody.kms import EXPIRED as EXPIRED  # re-exported
 from strongbox.roles.custody.kms import SCHEME, Kms, refusal
 from strongbox.roles.custody.kms import UNKNOWN_CREDENTIALS as UNKNOWN_CREDENTIALS
+from strongbox.roles.custody.mute_aws_logs import quiet
 from strongbox.roles.custody.protocol import Custody, CustodyAway, CustodyError, KeyContext
-from strongbox.roles.custody.quiet_logs import quiet
-from strongbox.roles.custody.regions import kms_endpoint
 
 if TYPE_CHECKING:
     from mypy_boto3_kms import KMSClient

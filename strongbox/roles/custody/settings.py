@@ -9,7 +9,7 @@ from pydantic import model_validator
 
 from strongbox.roles.custody.age import Age
 from strongbox.roles.custody.aws_kms import AwsKms
-from strongbox.roles.custody.custodian import AtBoot, Custodian, Succession
+from strongbox.roles.custody.backend import AtBoot, Custodian, Succession
 from strongbox.roles.custody.kmip.settings import Kmip
 from strongbox.roles.custody.protocol import Custody
 from strongbox.roles.custody.vault.settings import Vault

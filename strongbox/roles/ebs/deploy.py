@@ -8,7 +8,7 @@ from pyinfra import host
 from pyinfra.api.exceptions import OperationError
 
 from strongbox.engine.operations import barrier, in_run, once
-from strongbox.roles.ebs import work
+from strongbox.roles.ebs import reconcile
 from strongbox.roles.ebs.operations import (
     Hosts,
     Service,
@@ -23,7 +23,7 @@ from strongbox.roles.ebs.operations import (
     swap_of,
 )
 from strongbox.roles.ebs.plan import EbsRefusal, declared_device_problem, each, plan_volume
-from strongbox.roles.ebs.swap import Step, next_step
+from strongbox.roles.ebs.reencryption_plan import Step, next_step
 from strongbox.services.lifecycle import turn_by_turn
 from strongbox.services.restart_order import Server, foretold
 
@@ -102,7 +102,7 @@ def _volumes(hosts: Hosts) -> list[tuple[str, str]]:
 def _refuse(hosts: Hosts) -> None:
     """Raise `EbsRefusal` if the existing KMS key or any existing volume must not be used."""
     aws, any_node = client(hosts), next(iter(hosts.values()))
-    key = work.look_at_key(aws, any_node).arn
+    key = reconcile.look_at_key(aws, any_node).arn
     volumes = aws.volumes(any_node.cluster)
     instances = aws.instances([node.settings.instance for node in hosts.values()])
 

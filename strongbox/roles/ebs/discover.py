@@ -10,7 +10,7 @@ from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass
 from typing import Any
 
-from strongbox.roles.ebs.aws import Aws
+from strongbox.roles.ebs.aws_client import Aws
 from strongbox.roles.ebs.errors import AwsError
 from strongbox.roles.ebs.model import EbsDisk, Instance, Stage, device_link
 from strongbox.roles.ebs.settings import TAG_PREFIX

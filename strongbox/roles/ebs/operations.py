@@ -1,4 +1,4 @@
-"""The pyinfra operations for EBS volumes. The AWS requests that they make are in `work`."""
+"""The pyinfra operations for EBS volumes. The AWS requests that they make are in `reconcile`."""
 
 from __future__ import annotations
 
@@ -23,13 +23,13 @@ from strongbox.engine.operations import (
 )
 from strongbox.engine.session import options
 from strongbox.operator_io.errors import OperatorError
-from strongbox.roles.ebs import work
-from strongbox.roles.ebs.aws import Aws
+from strongbox.roles.ebs import reconcile
+from strongbox.roles.ebs.aws_client import Aws
 from strongbox.roles.ebs.facts import ROOT, HostDisks, Seen, Succeeds, script
-from strongbox.roles.ebs.host import EbsHost, verified_paths
+from strongbox.roles.ebs.host_config import EbsHost, verified_paths
 from strongbox.roles.ebs.model import Instance, serial
 from strongbox.roles.ebs.plan import EbsRefusal, resolve
-from strongbox.roles.ebs.swap import (
+from strongbox.roles.ebs.reencryption_plan import (
     OTHER,
     HostState,
     Step,
@@ -90,7 +90,7 @@ def _command(act: Callable[[], object]) -> FunctionCommand:
 def settled_key(hosts: Hosts) -> Commands:
     """Create the KMS key, or update its alias, policy and rotation to match the declaration."""
     node, aws = next(iter(hosts.values())), client(hosts)
-    plan = work.look_at_key(aws, node)
+    plan = reconcile.look_at_key(aws, node)
     if not plan.steps:
         host.noop(f"{plan.arn} is as declared")
         return
@@ -98,19 +98,19 @@ def settled_key(hosts: Hosts) -> Commands:
         for step in plan.steps:
             host.log(f"{plan.alias}: {step.value}")
     log = host.log
-    yield _command(lambda: work.settle_key(aws, node, log))
+    yield _command(lambda: reconcile.settle_key(aws, node, log))
 
 
 def key_of(aws: Aws, node: EbsHost) -> str:
     """Return the ARN of the KMS key, or "", which matches no volume, if it does not exist yet."""
-    return work.look_at_key(aws, node).arn or ""
+    return reconcile.look_at_key(aws, node).arn or ""
 
 
 @operation()
 def settled_volumes(hosts: Hosts) -> Commands:
     """Create and attach this host's missing EBS volumes, and wait until the host sees them."""
     node, aws = hosts[host.name], client(hosts)
-    key, disks = work.plan_host(aws, node)
+    key, disks = reconcile.plan_host(aws, node)
     missing = {name: disk for name, disk in disks.items() if not (disk and disk.is_attached)}
     if not missing:
         host.noop("volumes are attached")
@@ -122,8 +122,8 @@ def settled_volumes(hosts: Hosts) -> Commands:
             host.log(f"volume {name!r} ({disk.id if disk else 'new'}): attach the volume")
     # During planning the key may not exist yet, but no command runs then.
     for name in missing:
-        yield _command(partial(work.settle_volume, aws, node, name, str(key), host.log))
-        attached, _ = work.look_at_volume(aws, node, name, str(key))
+        yield _command(partial(reconcile.settle_volume, aws, node, name, str(key), host.log))
+        attached, _ = reconcile.look_at_volume(aws, node, name, str(key))
         assert attached
         yield script("wait.sh", ROOT, serial(attached.id), str(_APPEAR_S))
 
@@ -136,7 +136,7 @@ def recorded(hosts: Hosts) -> Commands:
     encrypted under the KMS key.
     """
     node, aws = hosts[host.name], client(hosts)
-    key, disks = work.plan_host(aws, node)
+    key, disks = reconcile.plan_host(aws, node)
     volumes = {name: disk.id for name, disk in disks.items() if disk and disk.is_attached}
     if len(volumes) < len(disks):
         if state.is_executing:
@@ -279,7 +279,7 @@ def _commands(aws: Aws, node: EbsHost, now: Swap, step: Step, service: Service) 
             yield script("rename.sh", ROOT, mount.target, new, old_serial)
             yield from service.come_up()
         case _:
-            yield _command(lambda: work.take_swap_step(aws, node, now, step))
+            yield _command(lambda: reconcile.take_swap_step(aws, node, now, step))
 
 
 def _still_right(aws: Aws, now: Swap, recorded: Mapping[str, str]) -> dict[str, str]:
@@ -308,4 +308,4 @@ def old_deleted(hosts: Hosts, volume: str) -> Commands:
     snapshots = plan_delete(volume, key_of(aws, node), instances, *existing)
     if showing_changes():
         host.log(f"delete {volume} and {', '.join(snapshots) or 'no snapshot'}")
-    yield _command(lambda: work.delete_old(aws, volume, snapshots))
+    yield _command(lambda: reconcile.delete_old(aws, volume, snapshots))

@@ -6,8 +6,8 @@ import json
 from collections.abc import Mapping, Sequence
 from typing import Any
 
+from strongbox.roles.custody.aws_regions import kms_endpoint
 from strongbox.roles.custody.kms_policy import ADMINISTRATION, Policy, key_statement
-from strongbox.roles.custody.regions import kms_endpoint
 
 # Listed explicitly: kms:Create* would include kms:CreateGrant, with which an administrator could
 # let anyone decrypt.

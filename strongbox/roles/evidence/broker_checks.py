@@ -12,7 +12,7 @@ from strongbox.compliance.checks import Observed, counted
 from strongbox.protocol import kafka_api
 from strongbox.protocol.kafka_api import FrameError
 from strongbox.protocol.zookeeper_api import READ
-from strongbox.roles.evidence.checking import Seen, check
+from strongbox.roles.evidence.check_registry import Seen, check
 from strongbox.roles.evidence.model import CouldNotLook, Expected, ExpectedBroker, Judgement
 
 T = TypeVar("T")

@@ -11,8 +11,8 @@ from collections.abc import Mapping
 from typing import Any
 
 from strongbox.compliance.crypto_assets import Algorithm, Asset, Certificate, Key, Protocol
-from strongbox.roles.evidence.inventory import Inventory
-from strongbox.roles.evidence.probes.suites import SUITES_12, SUITES_13
+from strongbox.roles.evidence.crypto_inventory import Inventory
+from strongbox.roles.evidence.host.cipher_suites import SUITES_12, SUITES_13
 
 Json = dict[str, Any]
 _SUITE_NUMBERS = {name: number for number, name in {**SUITES_12, **SUITES_13}.items()}

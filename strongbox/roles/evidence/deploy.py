@@ -19,9 +19,9 @@ from strongbox.compliance.crypto_assets import Listing
 from strongbox.engine.operations import in_run, observed, once, write_command
 from strongbox.engine.plan import ManagedFile
 from strongbox.engine.session import options
-from strongbox.roles.evidence import judge, port_assets, proof
+from strongbox.roles.evidence import crash_test, evaluate, port_assets
+from strongbox.roles.evidence.crash_test import Crashing
 from strongbox.roles.evidence.facts import Probe, ports, question, understood
-from strongbox.roles.evidence.kept import first_listed
 from strongbox.roles.evidence.key_age import due_metrics
 from strongbox.roles.evidence.model import (
     Answer,
@@ -30,8 +30,8 @@ from strongbox.roles.evidence.model import (
     Looked,
     Outcome,
 )
-from strongbox.roles.evidence.proof import Crashing
 from strongbox.roles.evidence.report import Report, show, write
+from strongbox.roles.evidence.stored_reports import first_listed
 
 Hosts = Mapping[str, Expected]
 
@@ -52,14 +52,14 @@ def verify(cluster: str, hosts: Hosts, unreachable: Mapping[str, str], folder: s
 
 
 def prove(cluster: str, hosts: Hosts, brokers: Mapping[str, Crashing], folder: str) -> None:
-    """Run the tests of `roles.evidence.proof`, then a verification, and write one report for both.
+    """Run the tests of `roles.evidence.crash_test`, then a verification, and write one report for both.
 
     Call on every host.
     """
 
     def run() -> str:
         try:
-            crash_answers = proof.prove(hosts, brokers)
+            crash_answers = crash_test.prove(hosts, brokers)
         except CouldNotLook as error:
             # Returned so that `once` caches it. Otherwise the next host would start the tests
             # again.
@@ -85,7 +85,7 @@ def _conclude(
     """
     observations = {name: _looked(name, hosts, unreachable) for name in sorted(hosts)}
     now = datetime.datetime.now(datetime.UTC)
-    answers = [*judge.judge(hosts, observations, now), *proven]
+    answers = [*evaluate.judge(hosts, observations, now), *proven]
     first_listed_days = first_listed(Path(folder) / cluster)
     report = Report.of(cluster, hosts, observations, answers, now, left_out, first_listed_days)
     try:
@@ -141,9 +141,9 @@ def _looked(name: str, hosts: Hosts, unreachable: Mapping[str, str]) -> Looked:
 def _look(name: str, hosts: Hosts) -> Looked:
     """Run all probes and role checks on a host. A failure is recorded in the result's `problem`."""
     declared = hosts[name]
-    targets = judge.targets(hosts, name)
+    targets = evaluate.targets(hosts, name)
     try:
-        response = _probe(name, "look", question(declared))
+        response = _probe(name, "collect_state", question(declared))
     except CouldNotLook as error:
         # On a host without Python the roles' probes return defaults meant for planning, which are
         # no evidence.
@@ -151,13 +151,15 @@ def _look(name: str, hosts: Hosts) -> Looked:
     answers = [
         answer
         for item in declared.questions
-        for answer in judge.answered(item.check, name, item.judged)
+        for answer in evaluate.answered(item.check, name, item.judged)
     ]
     assets = declared.assets() + _port_assets(declared)
     try:
-        host_state = dict(understood("look", response))
+        host_state = dict(understood("collect_state", response))
         host_state["paths"] = _paths(name, [item.path for item in declared.managed])
-        wire = understood("ask", _probe(name, "ask", ports(declared, targets)), len(targets))
+        wire = understood(
+            "port_scan", _probe(name, "port_scan", ports(declared, targets)), len(targets)
+        )
         return Looked(host_state, wire, answers, assets=assets)
     except CouldNotLook as error:
         return Looked(answers=answers, problem=str(error), assets=assets)
@@ -166,7 +168,7 @@ def _look(name: str, hosts: Hosts) -> Looked:
 def _port_assets(declared: Expected) -> Listing:
     """Return the inventory entries for the TLS versions and cipher suites of the host's ports."""
     try:
-        response = _probe(declared.name, "suites", port_assets.question(declared))
+        response = _probe(declared.name, "cipher_suites", port_assets.question(declared))
     except CouldNotLook as error:
         response = {"error": str(error)}
     return port_assets.port_assets(declared, response)
@@ -181,7 +183,7 @@ def _paths(name: str, paths: Sequence[str]) -> Mapping[str, Any]:
 
 
 def _probe(name: str, program: str, asked: Mapping[str, Any]) -> Mapping[str, Any]:
-    """Run a program of ``probes/`` on a host with `asked` as its input, and return its response.
+    """Run a program of ``host/`` on a host with `asked` as its input, and return its response.
 
     :raises CouldNotLook: if the connection is lost or the program fails.
     """

@@ -16,11 +16,11 @@ from strongbox.engine import bundler
 from strongbox.engine.facts import END, Fact
 from strongbox.engine.plan import ManagedDirectory
 from strongbox.roles.evidence import broker_checks
-from strongbox.roles.evidence.judge import Target
+from strongbox.roles.evidence.evaluate import Target
 from strongbox.roles.evidence.model import CouldNotLook, Expected
 from strongbox.system.archive import SOFTWARE, record
 
-_PROBES = Path(__file__).parent / "probes"
+_PROBES = Path(__file__).parent / "host"
 _AS_DECLARED = (
     "unit", "user", "java", "software", "roots", "folders", "guard", "command", "stores",
 )  # fmt: skip
@@ -38,7 +38,10 @@ class _Asked(TypedDict):
     answers: list[dict[str, Any]]
 
 
-_SAID: dict[str, TypeAdapter[Any]] = {"look": TypeAdapter(_Seen), "ask": TypeAdapter(_Asked)}
+_SAID: dict[str, TypeAdapter[Any]] = {
+    "collect_state": TypeAdapter(_Seen),
+    "port_scan": TypeAdapter(_Asked),
+}
 
 
 def understood(program: str, said: Mapping[str, Any], answers: int = 0) -> Mapping[str, Any]:
@@ -56,7 +59,7 @@ def understood(program: str, said: Mapping[str, Any], answers: int = 0) -> Mappi
             f"the host's response is invalid: {where}: {problem['msg']}; run again, and if it "
             "persists, report it as a bug in strongbox"
         ) from None
-    if program == "ask" and len(said["answers"]) != answers:
+    if program == "port_scan" and len(said["answers"]) != answers:
         raise CouldNotLook(
             f"the host reported on {len(said['answers'])} ports instead of {answers}; run again, "
             "and if it persists, report it as a bug in strongbox"
@@ -102,7 +105,7 @@ def ports(declared: Expected, targets: Sequence[Target]) -> dict[str, Any]:
 
 
 class Probe(Fact[Mapping[str, Any]]):
-    """A pyinfra fact that runs a read-only program of ``probes/`` and parses its JSON output.
+    """A pyinfra fact that runs a read-only program of ``host/`` and parses its JSON output.
 
     The program's input is passed as `_stdin`, because with many hosts it is too long for a command
     line.

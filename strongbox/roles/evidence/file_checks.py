@@ -6,7 +6,7 @@ from collections.abc import Iterator
 
 from strongbox.compliance.checks import Observed
 from strongbox.engine.plan import Kind, ManagedDirectory, ManagedFile, PathState
-from strongbox.roles.evidence.checking import Judge, Seen, check, read, several
+from strongbox.roles.evidence.check_registry import Judge, Seen, check, read, several
 from strongbox.roles.evidence.model import CouldNotLook, Expected, Judgement
 from strongbox.system.archive import SOFTWARE
 

@@ -13,9 +13,9 @@ from typing import NamedTuple
 
 from strongbox.compliance.checks import counted
 from strongbox.engine.setting_aliases import respell
-from strongbox.roles.evidence.kept import Kept, KeptAnswer, KeptClaim
 from strongbox.roles.evidence.model import Outcome, setting_of, worst
 from strongbox.roles.evidence.report import page
+from strongbox.roles.evidence.stored_reports import Kept, KeptAnswer, KeptClaim
 
 _DAY = datetime.timedelta(days=1)
 

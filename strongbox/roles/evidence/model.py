@@ -98,7 +98,7 @@ class Expected:
     :param metrics: the host's folder for the verification's Prometheus metrics; empty for none.
     :param weaker: a line for each setting that is weaker than its default.
     :param accepted: the ``reason`` and ``until`` date of each accepted weaker setting, by its name.
-    :param texts: the compliance frameworks to report on, as keys of `requirements.TEXTS`.
+    :param texts: the compliance frameworks to report on, as keys of `compliance_controls.TEXTS`.
     :param installed: software folders, for each of which a run has recorded checksums.
     :param switched_off: the checks that weaker settings switch off on the host, with those
         settings.
@@ -150,9 +150,9 @@ def setting_of(choice: str) -> str:
 class Looked:
     """The results of all probes on one host. ``host`` and ``wire`` are None if probing failed.
 
-    :param host: the response of `roles/evidence/probes/look.py`, with the state of the declared
+    :param host: the response of `roles/evidence/host/collect_state.py`, with the state of the declared
         paths under ``paths``.
-    :param wire: the response of `roles/evidence/probes/ask.py`, in the order of the scanned ports.
+    :param wire: the response of `roles/evidence/host/port_scan.py`, in the order of the scanned ports.
     :param answers: the results of the checks that other roles contribute.
     :param problem: why the host could not be inspected.
     :param assets: the host's entries in the cryptographic inventory.

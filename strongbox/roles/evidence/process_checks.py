@@ -7,7 +7,7 @@ from collections.abc import Mapping, Sequence
 from typing import Any
 
 from strongbox.compliance.checks import Observed
-from strongbox.roles.evidence.checking import Seen, check, read, several
+from strongbox.roles.evidence.check_registry import Seen, check, read, several
 from strongbox.roles.evidence.model import CouldNotLook, Expected, Judgement
 from strongbox.services import advisories
 

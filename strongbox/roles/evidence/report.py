@@ -22,9 +22,9 @@ from strongbox.compliance.crypto_assets import Listing
 from strongbox.engine.plan import PathState
 from strongbox.operator_io import atomic_write
 from strongbox.roles.evidence.cbom import as_cbom
-from strongbox.roles.evidence.inventory import Inventory
-from strongbox.roles.evidence.judge import CLEAN, COULD_NOT_TELL, verdict
-from strongbox.roles.evidence.kept import CBOM, SUMS
+from strongbox.roles.evidence.compliance_controls import Shown, shown
+from strongbox.roles.evidence.crypto_inventory import Inventory
+from strongbox.roles.evidence.evaluate import CLEAN, COULD_NOT_TELL, verdict
 from strongbox.roles.evidence.key_age import FirstListed
 from strongbox.roles.evidence.model import (
     Answer,
@@ -35,7 +35,7 @@ from strongbox.roles.evidence.model import (
     setting_of,
     worst,
 )
-from strongbox.roles.evidence.requirements import Shown, shown
+from strongbox.roles.evidence.stored_reports import CBOM, SUMS
 
 _WORDS = {
     Outcome.HOLDS: "passed",

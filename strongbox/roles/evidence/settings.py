@@ -11,7 +11,7 @@ from pydantic import AfterValidator, BeforeValidator, Field
 from strongbox.compliance.crypto_assets import KeyKind
 from strongbox.compliance.cryptoperiods import Cryptoperiods
 from strongbox.engine.settings import WEAKER, Names, RoleSettings, Settings
-from strongbox.roles.evidence.requirements import TEXTS
+from strongbox.roles.evidence.compliance_controls import TEXTS
 
 
 def _ports(values: tuple[str, ...]) -> tuple[str, ...]:

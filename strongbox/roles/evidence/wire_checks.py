@@ -15,7 +15,7 @@ from cryptography.exceptions import InvalidSignature, UnsupportedAlgorithm
 from strongbox.compliance.checks import counted
 from strongbox.engine.listener import LOGIN, Listener
 from strongbox.protocol.tls_hello import HYBRID_GROUPS
-from strongbox.roles.evidence.checking import Judge, check, made_in, several
+from strongbox.roles.evidence.check_registry import Judge, check, made_in, several
 from strongbox.roles.evidence.model import CouldNotLook, Expected, Judgement
 
 _CIPHERS = {
@@ -36,7 +36,7 @@ _STAYS_CLASSICAL = (
 class Port:
     """A declared port with the results of the other hosts' scans of it.
 
-    :param answers: the scan results by scanning host; see `roles/evidence/probes/ask.py`.
+    :param answers: the scan results by scanning host; see `roles/evidence/host/port_scan.py`.
     :param now: the time of the evaluation.
     """
 

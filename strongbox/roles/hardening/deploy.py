@@ -9,7 +9,7 @@ from collections.abc import Callable, Mapping
 from pyinfra import host
 
 from strongbox.engine.operations import managed_paths, system
-from strongbox.roles.hardening import heap
+from strongbox.roles.hardening import heap_dumper
 from strongbox.roles.hardening.files import HardenedHost, not_restarted, wanted
 from strongbox.roles.hardening.operations import (
     heap_dump,
@@ -54,5 +54,5 @@ def dump_heap(hosts: Mapping[str, HardenedHost], spared: Callable[[], None]) -> 
         availability.
     """
     node = hosts[host.name]
-    if host.name == heap.named(hosts, node.settings.heap_dump):
+    if host.name == heap_dumper.named(hosts, node.settings.heap_dump):
         heap_dump(name=f"Hardening: heap dump of {node.unit}", node=node, spared=spared)

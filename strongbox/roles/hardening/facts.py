@@ -15,7 +15,7 @@ from strongbox.roles.hardening import plan
 from strongbox.roles.hardening.files import HardenedHost
 from strongbox.roles.hardening.host.heap import Process, heap
 from strongbox.roles.hardening.host.kernel import Kernel, kernel
-from strongbox.roles.hardening.host.loose import loose as loose_files
+from strongbox.roles.hardening.host.permissions import loose as loose_files
 from strongbox.roles.hardening.settings import HardeningSettings
 from strongbox.system.archive import SOFTWARE
 

@@ -24,7 +24,7 @@ from strongbox.engine.operations import (
 )
 from strongbox.engine.plan import Kind
 from strongbox.operator_io.errors import OperatorError
-from strongbox.roles.hardening import heap, plan
+from strongbox.roles.hardening import heap_dumper, plan
 from strongbox.roles.hardening.facts import (
     CHANGEABLE,
     OPEN,
@@ -234,7 +234,7 @@ def heap_dump(node: HardenedHost, spared: Callable[[], None]) -> Commands:
 
     + spared: raises an error if pausing the service would harm the cluster's availability
     """
-    folder = heap.folder(node)
+    folder = heap_dumper.folder(node)
     dump_state = known(read(heap_question(node, folder)), "the state of the service")
     if dump_state.dump:
         host.noop(
@@ -242,7 +242,7 @@ def heap_dump(node: HardenedHost, spared: Callable[[], None]) -> Commands:
         )
         return
     try:
-        heap.check(node, dump_state)
+        heap_dumper.check(node, dump_state)
     except OperatorError as error:
         raise refuse(str(error)) from None
     if state.is_executing:
@@ -255,8 +255,10 @@ def heap_dump(node: HardenedHost, spared: Callable[[], None]) -> Commands:
             )
             raise refuse(f"{why}:\n    {error}") from None
     minutes = node.settings.heap_dump_minutes
-    changing(f"write the heap of {node.unit} to {heap.path(node)}, for {minutes} minutes")
-    manager, (debugger,) = system().manager, system().named([heap.PACKAGE])
-    arguments = [node.unit, node.root, heap.path(node), str(minutes), node.java]
+    changing(f"write the heap of {node.unit} to {heap_dumper.path(node)}, for {minutes} minutes")
+    manager, (debugger,) = system().manager, system().named([heap_dumper.PACKAGE])
+    arguments = [node.unit, node.root, heap_dumper.path(node), str(minutes), node.java]
     arguments += [manager.install([debugger]), manager.remove(debugger)]
-    yield StringCommand("sh -c", QuoteString(heap.SCRIPT), "heap-dump", *shell_words(arguments))
+    yield StringCommand(
+        "sh -c", QuoteString(heap_dumper.SCRIPT), "heap-dump", *shell_words(arguments)
+    )

@@ -15,7 +15,8 @@ from strongbox.services.kafka_node import identity
 _ANSWER_S, _ASK_S = 5, 120
 _LOGINS_S = 900  # a hundred logins take only seconds
 _ASK, _USERS, _LARGEST = (
-    Path(__file__).parent / f"{name}.py" for name in ("ask_brokers", "set_users", "largest")
+    Path(__file__).parent / f"host/{name}.py"
+    for name in ("partition_state", "scram_users", "topic_sizes")
 )
 
 
@@ -37,7 +38,7 @@ def _identity(host: BrokerHost) -> dict[str, str]:
 
 
 def users_question(host: BrokerHost) -> str:
-    """Return the JSON argument of `roles/kafka/set_users.py`. The broker needs a SCRAM listener."""
+    """Return the JSON argument of `roles/kafka/host/scram_users.py`. The broker needs a SCRAM listener."""
     listener = host.settings.with_passwords[0]
     store = host.stores.listening[listener.name]
     return json.dumps({
@@ -62,7 +63,7 @@ def ask_command(host: BrokerHost, until: str = "") -> str:
     """Return the root shell command that prints the state of all partitions, within two minutes.
 
     :param until: ``in`` or ``out``, to test the broker's ISR membership instead of printing; see
-        `roles/kafka/ask_brokers.py`.
+        `roles/kafka/host/partition_state.py`.
     """
     return bundler.command(_ASK, _ASK_S, question(host), *([until] if until else []))
 

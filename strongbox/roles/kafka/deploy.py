@@ -12,7 +12,7 @@ from strongbox.compat.arguments import formerly
 from strongbox.engine.fact_cache import recall
 from strongbox.engine.operations import in_run, known, once
 from strongbox.operator_io.text import few
-from strongbox.roles.kafka import plan, trial
+from strongbox.roles.kafka import config_check, plan
 from strongbox.roles.kafka.facts import SeenBroker
 from strongbox.roles.kafka.layout import BrokerHost
 from strongbox.roles.kafka.operations import (
@@ -92,7 +92,9 @@ def _refuse_what_does_not_start(seen: SeenBroker, node: BrokerHost) -> None:
     """
     if not KAFKA.outdated(seen, node):
         return
-    if reason := known(recall(trial.question(node)), "the result of Kafka's configuration test"):
+    if reason := known(
+        recall(config_check.question(node)), "the result of Kafka's configuration test"
+    ):
         raise OperationError(
             f"{host.name}: Kafka would not start with the declared kafka_config and "
             f"kafka_jvm_options: {reason}\n    Correct that setting, then run again. Nothing was "

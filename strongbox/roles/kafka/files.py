@@ -7,11 +7,11 @@ from pathlib import Path
 from typing import Any
 
 from strongbox.engine.plan import ManagedDirectory, ManagedFile
-from strongbox.roles.kafka import applications
+from strongbox.roles.kafka import external_principals
 from strongbox.roles.kafka.layout import CLI, BrokerHost, directories
-from strongbox.roles.kafka.provider import MECHANISM
+from strongbox.roles.kafka.oidc import MECHANISM
+from strongbox.roles.kafka.scram_passwords import MECHANISMS
 from strongbox.roles.kafka.settings import Entrance
-from strongbox.roles.kafka.users import MECHANISMS
 from strongbox.roles.tls.application_proof import list_lines
 from strongbox.services.java_service import Rendered, store_type, templates
 from strongbox.services.kafka_node import (
@@ -49,7 +49,7 @@ def wanted(host: BrokerHost) -> list[ManagedDirectory | ManagedFile]:
         if listener.provider
     }
     principal_mapping = (
-        applications.listed(host.settings.outside, issuers, people)
+        external_principals.listed(host.settings.outside, issuers, people)
         + "".join(
             list_lines(listener.name, listener.provider.proof, listener.provider.required_scope)
             for listener in host.settings.entrances

@@ -8,9 +8,9 @@ from dataclasses import dataclass, field
 from cryptography import x509
 
 from strongbox.engine.plan import ManagedDirectory
+from strongbox.roles.kafka.cli_tools import OF_CONTROLLERS, Tool
 from strongbox.roles.kafka.releases import KAFKA_3, Release
 from strongbox.roles.kafka.settings import KafkaSettings
-from strongbox.roles.kafka.tools import OF_CONTROLLERS, Tool
 from strongbox.services.java_service import Folders, JavaHost, Store
 from strongbox.services.kafka_node import Ensemble, Quorum
 

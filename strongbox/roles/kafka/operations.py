@@ -19,7 +19,7 @@ from strongbox.engine.operations import Commands, Unanswered, ask_program, chang
 from strongbox.engine.wait_status import WaitCommand
 from strongbox.operator_io.secret_source import SecretError
 from strongbox.operator_io.text import few
-from strongbox.roles.kafka import placement, plan, users
+from strongbox.roles.kafka import placement, plan, scram_passwords
 from strongbox.roles.kafka.commands import ask_command, question, ready_command, users_command
 from strongbox.roles.kafka.facts import (
     ClusterState,
@@ -35,7 +35,7 @@ from strongbox.services.restart_batches import Placement
 from strongbox.services.systemd import UPTIME
 
 Brokers = Mapping[str, BrokerHost]
-_REFILL, _REFILL_S = Path(__file__).with_name("refill.py"), 120
+_REFILL, _REFILL_S = Path(__file__).parent / "host/resync_estimate.py", 120
 _GIB = 1 << 30
 _MOST_ASKED = 3  # each of these hosts tries all brokers
 
@@ -346,7 +346,7 @@ def set_users(node: BrokerHost) -> Commands:
     """
     settings = node.settings
     try:
-        declared = once("passwords of users", lambda: users.passwords(settings.users))
+        declared = once("passwords of users", lambda: scram_passwords.passwords(settings.users))
     except SecretError as error:
         raise OperationError(str(error)) from None
     passwords = json.dumps({

@@ -7,7 +7,7 @@ from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field
 from typing import Literal
 
-from strongbox.roles.kafka.tools import TOOLS, TOOLS_4, Tool
+from strongbox.roles.kafka.cli_tools import TOOLS, TOOLS_4, Tool
 from strongbox.services import kafka_configs
 from strongbox.services.advisories import opened
 from strongbox.system.archive import Archive, ArchiveError

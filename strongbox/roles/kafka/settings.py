@@ -21,11 +21,11 @@ from strongbox.engine.settings import (
     duplicates,
 )
 from strongbox.operator_io.text import few
-from strongbox.roles.kafka.applications import Application, Applications
-from strongbox.roles.kafka.joined import Joined
-from strongbox.roles.kafka.provider import Domains, Provider
+from strongbox.roles.kafka.adopted_cluster import Joined
+from strongbox.roles.kafka.external_principals import Application, Applications
+from strongbox.roles.kafka.oidc import Domains, Provider
 from strongbox.roles.kafka.rack_settings import check_rack, missing_racks
-from strongbox.roles.kafka.users import User, check_names
+from strongbox.roles.kafka.scram_passwords import User, check_names
 from strongbox.roles.tls import application_proof
 from strongbox.services import jvm, kafka_configs
 from strongbox.services.java_service import ServiceSettings

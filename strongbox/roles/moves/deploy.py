@@ -7,8 +7,8 @@ from collections.abc import Mapping
 from pyinfra import host
 
 from strongbox.engine.operations import barrier, in_run, refuse
+from strongbox.roles.moves.move_assessment import Wanted
 from strongbox.roles.moves.operations import cancelled, forgotten, moved, reached, relay, stopped
-from strongbox.roles.moves.outlook import Wanted
 
 
 def reach(wanted: Wanted, questions: Mapping[str, str]) -> None:

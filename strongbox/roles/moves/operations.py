@@ -24,12 +24,12 @@ from strongbox.engine.operations import (
     showing_changes,
 )
 from strongbox.protocol.kafka_api import FrameError
-from strongbox.roles.moves import brokers, outlook, work
-from strongbox.roles.moves.brokers import Relay
-from strongbox.roles.moves.outlook import Wanted
-from strongbox.roles.moves.reach import reach
+from strongbox.roles.moves import admin_client, executor, move_assessment
+from strongbox.roles.moves.admin_client import Relay
+from strongbox.roles.moves.connectivity import reach
+from strongbox.roles.moves.move_assessment import Wanted
 
-_RELAY = Path(bundler.__file__).with_name("relay.py")
+_RELAY = Path(__file__).parent / "host/relay.py"
 _LIMIT_S = 300
 
 
@@ -74,21 +74,23 @@ def _carry_out(state: Any, host: Any, lines: Callable[[], Iterator[str]]) -> boo
 def moved(ask: Relay, wanted: Wanted) -> Commands:
     """Reassign partitions, so that the brokers' load is even and decommissioned ones are empty."""
     try:
-        assessment = work.patiently(partial(outlook.outlook, ask, wanted), work.DIES_S)
+        assessment = executor.patiently(
+            partial(move_assessment.outlook, ask, wanted), executor.DIES_S
+        )
     except FrameError as error:
         raise OperationError(
             f"the brokers could not report the partition assignment: {error}"
         ) from None
-    if refused := outlook.problems(assessment):
+    if refused := move_assessment.problems(assessment):
         raise OperationError("\n    ".join([*refused, "Nothing was changed."]))
     if not (assessment.is_due or assessment.left.brokers or assessment.left.topics):
         host.noop("no partition needs to be reassigned")
         return
     if showing_changes():
-        for line in outlook.told(assessment):
+        for line in move_assessment.told(assessment):
             logger.info(f"{host.print_prefix}{line}")
     changing("move partitions")
-    yield FunctionCommand(_carry_out, (partial(work.move, ask, assessment),), {})
+    yield FunctionCommand(_carry_out, (partial(executor.move, ask, assessment),), {})
 
 
 @operation()
@@ -102,7 +104,7 @@ def reached(ask: Relay, wanted: Wanted) -> Commands:
 def cancelled(ask: Relay) -> Commands:
     """Cancel all partition reassignments in progress."""
     changing("cancel the reassignments in progress")
-    yield FunctionCommand(_carry_out, (partial(work.cancel, ask),), {})
+    yield FunctionCommand(_carry_out, (partial(executor.cancel, ask),), {})
 
 
 @operation()
@@ -126,8 +128,8 @@ def forgotten(ask: Relay, wanted: Wanted) -> Commands:
     """Remove the drained and stopped brokers from the cluster."""
     if wanted.registers:
         with suppress(FrameError):  # Kafka 3.9 cannot list registered brokers
-            if brokers.registered(ask).isdisjoint(wanted.off):
+            if admin_client.registered(ask).isdisjoint(wanted.off):
                 host.noop("the brokers are already unregistered")
                 return
     changing(f"remove {wanted.called(wanted.off)} from the cluster")
-    yield FunctionCommand(_carry_out, (partial(work.forget, ask, wanted),), {})
+    yield FunctionCommand(_carry_out, (partial(executor.forget, ask, wanted),), {})

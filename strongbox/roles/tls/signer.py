@@ -17,7 +17,7 @@ from typing import IO
 
 from strongbox.operator_io.errors import OperatorError
 from strongbox.operator_io.mask_secrets import mask
-from strongbox.roles.custody import custodian
+from strongbox.roles.custody import backend
 from strongbox.roles.custody.protocol import CustodyError
 from strongbox.roles.custody.vault import client as vault
 from strongbox.roles.custody.vault.settings import token
@@ -49,7 +49,7 @@ def of(settings: ExternalSigner, days: int | None = None) -> Sign:
     if settings.command:
         return partial(_by_command, settings.command, settings.timeout_s)
     try:
-        certificates = custodian.certificates(settings.ca_file, f"{_SETTING}.ca_file")
+        certificates = backend.certificates(settings.ca_file, f"{_SETTING}.ca_file")
     except CustodyError as error:
         raise SignerError(str(error)) from None
     server = vault.VaultClient(
@@ -126,7 +126,7 @@ def _login(settings: ExternalSigner) -> str | vault.AppRole:
     if not settings.role_id:
         return token(settings.token_file, f"set {_SETTING}.role_id and .secret_id_file")
     file = settings.secret_id_file
-    secret_id = vault.secret_id(custodian.secret("Vault secret id", file), file)
+    secret_id = vault.secret_id(backend.secret("Vault secret id", file), file)
     return vault.AppRole(settings.approle, settings.role_id, secret_id)
 
 

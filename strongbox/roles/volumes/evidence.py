@@ -7,8 +7,8 @@ from strongbox.engine.fact_cache import question, recall
 from strongbox.engine.host.commands import lines
 from strongbox.engine.operations import known
 from strongbox.roles.volumes.files import VolumeKeys, VolumesHost
-from strongbox.roles.volumes.host.look import VERIFIED
-from strongbox.roles.volumes.keys.life import ERRORS, keys_seen
+from strongbox.roles.volumes.host.status import VERIFIED
+from strongbox.roles.volumes.keys.executor import ERRORS, keys_seen
 from strongbox.roles.volumes.keys.operations import header_deviations, observe
 from strongbox.roles.volumes.luks2 import Header
 

@@ -5,7 +5,7 @@ from __future__ import annotations
 from strongbox.engine.fact_cache import Question, question
 from strongbox.roles.volumes.files import VolumesHost
 from strongbox.roles.volumes.host.disk import Looked
-from strongbox.roles.volumes.host.look import volumes
+from strongbox.roles.volumes.host.status import volumes
 
 
 def volumes_question(of: VolumesHost) -> Question[Looked]:

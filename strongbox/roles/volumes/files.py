@@ -9,8 +9,8 @@ from dataclasses import dataclass, field
 
 from strongbox.compliance.cryptoperiods import Cryptoperiods
 from strongbox.engine.plan import ManagedDirectory, ManagedFile
+from strongbox.roles.custody.key_backups import Records
 from strongbox.roles.custody.protocol import Custody, KeyContext
-from strongbox.roles.custody.records import Records
 from strongbox.roles.volumes import plan, scripts
 from strongbox.roles.volumes.boot.files import SOCKET as KEY_SOCKET
 from strongbox.roles.volumes.names import luks_uuid

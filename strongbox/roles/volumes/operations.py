@@ -29,7 +29,7 @@ from strongbox.roles.volumes.facts import volumes_question
 from strongbox.roles.volumes.files import VolumeKeys, VolumesHost
 from strongbox.roles.volumes.host.disk import CRYPTTAB, FSTAB, Looked, Seen
 from strongbox.roles.volumes.keys import trust
-from strongbox.roles.volumes.keys.life import Life
+from strongbox.roles.volumes.keys.executor import Life
 from strongbox.roles.volumes.keys.runner import key_command
 from strongbox.roles.volumes.plan import Action, Step, VolumeRefusal, Wanted, Why
 from strongbox.roles.volumes.scripts import Script, key_line

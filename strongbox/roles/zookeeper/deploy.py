@@ -8,7 +8,7 @@ from pyinfra.api.exceptions import OperationError
 
 from strongbox.engine.operations import in_run, once
 from strongbox.engine.plan import Refusal
-from strongbox.roles.zookeeper import members, plan
+from strongbox.roles.zookeeper import membership, plan
 from strongbox.roles.zookeeper.facts import SeenMember
 from strongbox.roles.zookeeper.operations import (
     ZOOKEEPER,
@@ -71,7 +71,7 @@ def _refuse_what_it_would_not_survive(
     Runs during planning, before anything is changed.
     """
     declared = {name: node.settings for name, node in ensemble.items()}
-    problems = members.problems(seen, declared, states)
+    problems = membership.problems(seen, declared, states)
     larger = plan.larger_ensemble(states, ", ".join(sorted(states)), "changed")
     if larger and not problems:
         problems = [str(larger)]

@@ -29,7 +29,7 @@ from pathlib import Path
 from typing import Any
 
 from strongbox.roles.audit.host.journal import record_journal
-from strongbox.roles.audit.host.trail import Place, Places, read_places, unsent
+from strongbox.roles.audit.host.log_files import Place, Places, read_places, unsent
 
 _AGAIN_S, _ANSWERS_S, _LOOKS_S, _CLOSES_S = 10, 30, 1, 2
 _PARTIAL_CHAIN = 0x80000  # has no name in Python 3.9

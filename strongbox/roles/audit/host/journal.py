@@ -19,7 +19,8 @@ from collections.abc import Iterator, Mapping
 from contextlib import suppress
 from typing import Any
 
-from strongbox.roles.audit.host.entries import (
+from strongbox.roles.audit.host.events import principal_of
+from strongbox.roles.audit.host.journal_entries import (
     DROPPED,
     Entry,
     Rules,
@@ -29,9 +30,8 @@ from strongbox.roles.audit.host.entries import (
     shortened,
     text,
 )
-from strongbox.roles.audit.host.events import principal_of
+from strongbox.roles.audit.host.log_files import tidy
 from strongbox.roles.audit.host.sudo import Runs, is_sudo, sudo_events
-from strongbox.roles.audit.host.trail import tidy
 from strongbox.roles.audit.host.writer import HOST_PART, Chain
 
 #: The facilities auth and authpriv, see syslog(3).

@@ -24,7 +24,7 @@ from strongbox.roles.audit.host.events import (
     people_of,
     subjects_of,
 )
-from strongbox.roles.audit.host.trail import last_line
+from strongbox.roles.audit.host.log_files import last_line
 
 #: In a service's audit folder: the losses that it has not been able to log yet.
 _PENDING = "lost"

@@ -7,7 +7,7 @@ import re
 from collections.abc import Iterator, Sequence
 from typing import Any, NamedTuple
 
-from strongbox.roles.audit.host.entries import (
+from strongbox.roles.audit.host.journal_entries import (
     LONGEST_TEXT,
     Entry,
     Rules,

@@ -12,7 +12,7 @@ from contextlib import suppress
 from pathlib import Path
 from typing import Any
 
-from strongbox.roles.audit.host.trail import begun, last_line, name_at, names, room
+from strongbox.roles.audit.host.log_files import begun, last_line, name_at, names, room
 
 #: The log takes at most the volume's size divided by this.
 HOST_PART = 100

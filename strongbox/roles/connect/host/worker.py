@@ -5,7 +5,7 @@ from __future__ import annotations
 from dataclasses import dataclass
 from pathlib import Path
 
-from strongbox.roles.connect.host.caller import Caller, message_in
+from strongbox.roles.connect.host.rest_client import Caller, message_in
 from strongbox.services.host.service_state import Service, service
 
 _ANSWERS_S = 10

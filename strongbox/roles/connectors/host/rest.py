@@ -13,7 +13,7 @@ from pathlib import Path
 from typing import Any, NamedTuple
 from urllib.parse import quote
 
-from strongbox.roles.connect.host.caller import Caller, message_in
+from strongbox.roles.connect.host.rest_client import Caller, message_in
 
 # Retriable statuses: workers rebalance after each change, and meanwhile reject requests or fail to
 # forward them.

@@ -8,7 +8,7 @@ from typing import TYPE_CHECKING, ClassVar, Self
 
 from pydantic import Field, model_validator
 
-from strongbox.roles.custody.custodian import AtBoot, Custodian, modules, secret
+from strongbox.roles.custody.backend import AtBoot, Custodian, modules, secret
 from strongbox.roles.custody.protocol import Custody
 from strongbox.system.distros import Need
 

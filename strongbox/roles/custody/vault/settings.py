@@ -10,7 +10,7 @@ from typing import TYPE_CHECKING, Annotated, ClassVar, Self
 from pydantic import BeforeValidator, Field, model_validator
 
 from strongbox.operator_io.secret_source import command_words
-from strongbox.roles.custody.custodian import AtBoot, Custodian, modules, secret
+from strongbox.roles.custody.backend import AtBoot, Custodian, modules, secret
 from strongbox.roles.custody.protocol import Custody, CustodyError
 
 if TYPE_CHECKING:

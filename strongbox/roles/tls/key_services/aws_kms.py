@@ -13,7 +13,7 @@ from typing import TYPE_CHECKING, Any
 from cryptography.hazmat.primitives.serialization import load_der_public_key
 
 from strongbox.roles.custody import aws_kms
-from strongbox.roles.custody.quiet_logs import quiet
+from strongbox.roles.custody.mute_aws_logs import quiet
 from strongbox.roles.tls.key_services.service import (
     POLICY,
     KeyInfo,

@@ -15,7 +15,7 @@ from pydantic import BeforeValidator, Field, model_validator
 
 from strongbox.engine.settings import Settings
 from strongbox.operator_io.secret_source import command_words
-from strongbox.roles.custody.regions import REGION
+from strongbox.roles.custody.aws_regions import REGION
 from strongbox.roles.custody.vault.settings import ADDRESS
 from strongbox.roles.tls.key_services.service import KeyService
 

@@ -9,7 +9,7 @@ from typing import TYPE_CHECKING, Any
 
 from cryptography.hazmat.primitives.serialization import load_pem_public_key
 
-from strongbox.roles.custody import custodian
+from strongbox.roles.custody import backend
 from strongbox.roles.custody.protocol import CustodyAway, CustodyError
 from strongbox.roles.custody.vault import client
 from strongbox.roles.custody.vault.settings import token
@@ -156,12 +156,12 @@ END"""
 
     @cached_property
     def _client(self) -> client.VaultClient:
-        roots = custodian.certificates(self._settings.ca_file, f"{_SETTING}ca_file")
+        roots = backend.certificates(self._settings.ca_file, f"{_SETTING}ca_file")
         return client.VaultClient(self._settings.address.rstrip("/"), self._login, roots, _SETTING)
 
     def _login(self) -> str | client.AppRole:
         settings, file = self._settings, self._settings.secret_id_file
         if not settings.role_id:
             return token(settings.token_file, f"set {_SETTING}role_id and .secret_id_file")
-        secret_id = client.secret_id(custodian.secret("Vault secret ID", file), file)
+        secret_id = client.secret_id(backend.secret("Vault secret ID", file), file)
         return client.AppRole(settings.approle, settings.role_id, secret_id)

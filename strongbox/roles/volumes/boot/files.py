@@ -13,7 +13,7 @@ from pathlib import Path
 
 import strongbox
 from strongbox.engine.plan import Kind, ManagedDirectory, ManagedFile, PathState
-from strongbox.roles.custody.custodian import AtBoot
+from strongbox.roles.custody.backend import AtBoot
 from strongbox.roles.volumes import names
 from strongbox.system.distros import Need
 

@@ -12,10 +12,10 @@ from rich.table import Table
 from strongbox.compliance import cryptoperiods
 from strongbox.compliance.crypto_assets import KeyKind
 from strongbox.engine.operations import barrier, once
-from strongbox.roles.volumes.assets import due_purposes
+from strongbox.roles.volumes.crypto_assets import due_purposes
 from strongbox.roles.volumes.files import VolumeKeys, VolumesHost
 from strongbox.roles.volumes.keys import erase, plan
-from strongbox.roles.volumes.keys.life import ERRORS
+from strongbox.roles.volumes.keys.executor import ERRORS
 from strongbox.roles.volumes.keys.operations import (
     changed_keys,
     confirmed_keyslots,

@@ -5,9 +5,9 @@ from __future__ import annotations
 from collections.abc import Mapping
 
 from strongbox.operator_io.errors import OperatorError
-from strongbox.roles.custody.records import Records
+from strongbox.roles.custody.key_backups import Records
 from strongbox.roles.volumes.files import VolumeKeys
-from strongbox.roles.volumes.keys.life import Life, check_disk, look
+from strongbox.roles.volumes.keys.executor import Life, check_disk, look
 from strongbox.roles.volumes.keys.trust import stored_pin
 from strongbox.roles.volumes.luks2 import Header
 from strongbox.roles.volumes.pin import HeaderMismatchError, Pin, pin_of

@@ -21,11 +21,11 @@ from strongbox.roles.volumes.files import VolumeKeys, VolumesHost
 from strongbox.roles.volumes.host.disk import Looked
 from strongbox.roles.volumes.keys import erase as erasing
 from strongbox.roles.volumes.keys import plan, reencrypt, restore
-from strongbox.roles.volumes.keys.life import ERRORS, Life, formatted, keys_seen
+from strongbox.roles.volumes.keys.executor import ERRORS, Life, formatted, keys_seen
 from strongbox.roles.volumes.keys.pinning import pin_steps
 from strongbox.roles.volumes.keys.plan import Goal
+from strongbox.roles.volumes.keys.recovery_drill import rehearse
 from strongbox.roles.volumes.keys.reencrypt import Reencryption
-from strongbox.roles.volumes.keys.rehearse import rehearse
 from strongbox.roles.volumes.keys.runner import Act, key_command, on_host, with_volume
 from strongbox.roles.volumes.luks2 import Header
 from strongbox.roles.volumes.operations import question

@@ -7,8 +7,8 @@ from __future__ import annotations
 from dataclasses import replace
 from typing import TYPE_CHECKING
 
-from strongbox.roles.custody.record_file import Head
-from strongbox.roles.custody.records import Records
+from strongbox.roles.custody.key_backup_file import Head
+from strongbox.roles.custody.key_backups import Records
 from strongbox.roles.volumes.files import VolumeKeys
 from strongbox.roles.volumes.keys import trust
 from strongbox.roles.volumes.keys.trust import Adoption, NotAuthenticError
@@ -28,7 +28,7 @@ from strongbox.roles.volumes.pin import (
 from strongbox.roles.volumes.token import Purpose, Token
 
 if TYPE_CHECKING:
-    from strongbox.roles.volumes.keys.life import Life
+    from strongbox.roles.volumes.keys.executor import Life
 
 
 def pin_steps(volume: VolumeKeys, found: Header, records: Records) -> list[str]:

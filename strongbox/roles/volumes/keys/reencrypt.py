@@ -11,10 +11,10 @@ from collections.abc import Iterator
 from dataclasses import dataclass, replace
 
 from strongbox.operator_io.errors import OperatorError
-from strongbox.roles.custody.record_file import HEADER
+from strongbox.roles.custody.key_backup_file import HEADER
 from strongbox.roles.volumes.files import VolumeKeys
 from strongbox.roles.volumes.keys import plan, trust
-from strongbox.roles.volumes.keys.life import Life, check_disk, look
+from strongbox.roles.volumes.keys.executor import Life, check_disk, look
 from strongbox.roles.volumes.luks2 import Header
 from strongbox.roles.volumes.pin import HeaderMismatchError, Pin, check_header
 from strongbox.roles.volumes.token import Purpose

@@ -9,11 +9,11 @@ from enum import Enum
 from typing import Any
 
 from strongbox.operator_io.errors import OperatorError
-from strongbox.roles.custody.record_file import Head
-from strongbox.roles.custody.records import Records
+from strongbox.roles.custody.key_backup_file import Head
+from strongbox.roles.custody.key_backups import Records
 from strongbox.roles.volumes.files import VolumeKeys
 from strongbox.roles.volumes.keys import trust
-from strongbox.roles.volumes.keys.life import Life, check_disk, look
+from strongbox.roles.volumes.keys.executor import Life, check_disk, look
 from strongbox.roles.volumes.luks2 import Copy, Header, read_backup, requirements
 from strongbox.roles.volumes.pin import (
     BACKUP,

@@ -9,7 +9,7 @@ from pyinfra import logger
 from pyinfra.api.command import FunctionCommand, StringCommand
 
 from strongbox.roles.volumes.files import VolumeKeys, VolumesHost
-from strongbox.roles.volumes.keys.life import ERRORS, Life
+from strongbox.roles.volumes.keys.executor import ERRORS, Life
 from strongbox.roles.volumes.scripts import Result, Runner, Script
 
 _STATUS = "--status "

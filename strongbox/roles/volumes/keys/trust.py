@@ -12,8 +12,8 @@ from dataclasses import dataclass
 from pathlib import Path
 
 from strongbox.operator_io.errors import OperatorError
-from strongbox.roles.custody.record_file import Head, RecordError
-from strongbox.roles.custody.records import Records
+from strongbox.roles.custody.key_backup_file import Head, RecordError
+from strongbox.roles.custody.key_backups import Records
 from strongbox.roles.volumes import names
 from strongbox.roles.volumes.files import VolumeKeys
 from strongbox.roles.volumes.luks2 import Header

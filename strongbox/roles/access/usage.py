@@ -1,0 +1,200 @@
+"""Parses the client usage that servers record (`Uses.java`), and derives the ACLs that it needs.
+Pure.
+"""
+
+from __future__ import annotations
+
+import datetime
+import re
+from collections.abc import Collection, Iterable, Sequence
+from typing import Any, NamedTuple
+from urllib.parse import unquote_plus
+
+from strongbox.protocol.kafka_api import CLIENT_ID, Acl
+from strongbox.roles.access import acl_format
+from strongbox.roles.access.settings import Application
+
+ANONYMOUS = "ANONYMOUS"
+LONGEST = 250  # servers truncate longer names
+_UUID = r"[0-9a-f]{8}(-[0-9a-f]{4}){3}-[0-9a-f]{12}"
+# Default client IDs of common client libraries.
+_UNNAMED = re.compile(
+    r"|null|producer|consumer|adminclient|rdkafka|sarama|console-.*|.*-python(-.*)?"
+)
+# Kafka implies each key's operation for a principal that is allowed any of its values.
+_IMPLIED = {
+    "DESCRIBE": {"READ", "WRITE", "DELETE", "ALTER"},
+    "DESCRIBE_CONFIGS": {"ALTER_CONFIGS"},
+}
+
+
+class Use(NamedTuple):
+    """One operation that a client performed on a resource.
+
+    ``last`` is the time of the latest use, in seconds since 1970. The other fields are as Kafka
+    names them.
+    """
+
+    last: int
+    who: str
+    listener: str
+    address: str
+    client: str
+    library: str
+    operation: str
+    kind: str
+    name: str
+
+    @property
+    def place(self) -> tuple[str, str, str]:
+        """The principal, address and client ID, which together identify one client."""
+        return self.who, self.address, self.client
+
+    @property
+    def application(self) -> str:
+        """The principal, or for an anonymous client a name derived from its client ID or
+        address.
+        """
+        if self.who != ANONYMOUS:
+            return self.who
+        # Java clients put the group or transactional ID into the client ID that they generate.
+        generated = re.fullmatch(r"(?:consumer|producer)-(.+?)-\d+", self.client)
+        name = re.sub(rf"-{_UUID}.*|([-_]\d+)+$", "", generated[1] if generated else self.client)
+        if _UNNAMED.fullmatch(name):
+            name = f"{name or 'client'}-{self.address}"
+        return re.sub(r"[^A-Za-z0-9._-]", "-", name).lstrip(".-")[:64]
+
+
+def when(seconds: int) -> str:
+    return f"{datetime.datetime.fromtimestamp(seconds, datetime.UTC):%Y-%m-%d %H:%M} UTC"
+
+
+class Noted(NamedTuple):
+    """The client operations that one or more servers have recorded.
+
+    :param since: when recording began, in seconds since 1970.
+    """
+
+    since: int
+    uses: Sequence[Use]
+
+
+def read(lines: Sequence[str]) -> Noted:
+    """Parse the lines of a server's usage file.
+
+    :raises ValueError: if they are malformed.
+    """
+    since, *rest = lines
+    split = (line.split(" ") for line in rest)
+    return Noted(int(since), [Use(int(at), *map(unquote_plus, more)) for at, *more in split])
+
+
+def together(notes: Iterable[Noted]) -> Noted:
+    """Merge the usage logs of several servers. ``since`` is when the last one began to record."""
+    logs = [*notes]
+    return Noted(max(note.since for note in logs), [use for note in logs for use in note.uses])
+
+
+def of_applications(uses: Iterable[Use], others: Collection[str]) -> list[Use]:
+    """Return the usage records without those of brokers and of strongbox itself.
+
+    :param others: further principals to leave out.
+    """
+    found = [
+        use for use in uses if use.who not in others and use.client.partition(":")[0] != CLIENT_ID
+    ]
+    brokers = {use.place for use in found if use.operation == "CLUSTER_ACTION"}
+    return [use for use in found if use.place not in brokers]
+
+
+def needed(name: str, uses: Iterable[Use]) -> dict[str, Any]:
+    """Return the `access_acls` entry that allows an application exactly its recorded operations."""
+    operations = {
+        (use.kind, _lasting(use.name), use.operation)
+        for use in uses
+        if _speakable(use.kind, use.name)
+    }
+
+    def resources_for(kind: str, operation: str) -> list[str]:
+        return sorted(
+            resource for kind_, resource, what in operations
+            if (kind_, what) == (kind, operation)
+        )  # fmt: skip
+
+    shorthands = {
+        "produces": resources_for("TOPIC", "WRITE"),
+        "consumes": resources_for("TOPIC", "READ"),
+        "groups": resources_for("GROUP", "READ"),
+        "transactions": resources_for("TRANSACTIONAL_ID", "WRITE"),
+    }
+    own_group = [name] if shorthands["consumes"] else []
+    declared: dict[str, Any] = {
+        key: value
+        for key, value in shorthands.items()
+        if (value != own_group if key == "groups" else value)
+    }
+    granted = Application(**declared).rights(name)
+    required = {
+        acl
+        for acl in _least(name, operations)
+        if not (acl.operation == "IDEMPOTENT_WRITE" and shorthands["produces"])
+    }
+    if remaining := acl_format.spoken(required - granted).get(name):
+        declared["may"] = remaining
+    return declared
+
+
+def _least(name: str, done: Collection[tuple[str, str, str]]) -> set[Acl]:
+    """Return ALLOW ACLs for the operations in *done*, except for those that another one implies."""
+    return {
+        Acl(*acl_format.thing(kind, thing), f"User:{name}", "*", operation, True)
+        for kind, thing, operation in done
+        if not any((kind, thing, more) in done for more in _IMPLIED.get(operation, ()))
+    }
+
+
+def _lasting(name: str) -> str:
+    """Return the resource name, or a prefix with ``*`` if the full name cannot be relied on.
+
+    Clients generate names with a new UUID at each start, and servers truncate long names.
+    """
+    beginning = re.split(_UUID, name)[0][: LONGEST - 1]
+    return name if beginning in ("", name) else f"{beginning}*"
+
+
+def _speakable(kind: str, name: str) -> bool:
+    """Return whether `access_acls` can express this resource name as a literal."""
+    try:
+        return acl_format.thing(kind, name)[1:] == (name, "LITERAL")
+    except ValueError:
+        return False
+
+
+def refused(uses: Iterable[Use], acls: Collection[Acl]) -> dict[str, list[str]]:
+    """Return the ACLs that the recorded operations need and *acls* do not grant, as text by
+    principal.
+    """
+    missing: dict[str, set[tuple[str, str, str]]] = {}
+    for use in uses:
+        if _speakable(use.kind, use.name) and not _allowed(use, acls):
+            missing.setdefault(use.who, set()).add((use.kind, _lasting(use.name), use.operation))
+    return acl_format.spoken(acl for name, done in missing.items() for acl in _least(name, done))
+
+
+def _allowed(use: Use, acls: Collection[Acl]) -> bool:
+    matching = [
+        acl
+        for acl in acls
+        if acl.kind == use.kind
+        and acl.principal in (f"User:{use.who}", "User:*")
+        and acl.host in ("*", use.address)
+        and (
+            use.name.startswith(acl.name)
+            if acl.pattern == "PREFIXED"
+            else acl.name in ("*", use.name)
+        )
+    ]
+    if any(not acl.allows and acl.operation in (use.operation, "ALL") for acl in matching):
+        return False
+    enough = {use.operation, "ALL", *_IMPLIED.get(use.operation, ())}
+    return any(acl.allows and acl.operation in enough for acl in matching)

@@ -1,0 +1,40 @@
+"""Lists the SIEM connection and its client certificate for the cryptographic inventory."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from dataclasses import replace
+
+from strongbox.compliance.crypto_assets import Asset, KeyKind, Protocol
+from strongbox.engine.host_role import Part
+from strongbox.roles.audit import files
+from strongbox.roles.audit.role import Audit
+from strongbox.roles.tls.assets import certificate_asset
+
+
+class SiemAssets(Part):
+    @property
+    def assets(self) -> Iterator[Asset]:
+        settings = self.here.node.audit
+        if not settings.siem:
+            return
+        yield Protocol(
+            id=f"tls-siem-{self.here.name}",
+            name="TLS",
+            purpose="audit events",
+            place=f"outbound to {settings.siem}",
+            is_observed=False,
+            family="tls",
+        )
+        if settings.identity:  # otherwise its certificate is in one of the host's keystores
+            host = self.here.part(Audit).host
+            asset = certificate_asset(
+                files.company_certificate(host), "SIEM client certificate", "mTLS to the SIEM",
+                files.company_identity(host), self.here.file_protection,
+            )  # fmt: skip
+            rotation = (
+                "put a new key and certificate into the file that audit_identity names, then run "
+                "`pyinfra INVENTORY deploys/site.py`"
+            )
+            # It is read from the operator's file, not from the host's copy.
+            yield replace(asset, is_observed=False, kind=KeyKind.CERTIFICATE, rotation=rotation)

@@ -1,0 +1,99 @@
+"""Refuses hosts whose security policy would keep a service from working, and says how to fix each
+rule.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterable
+from typing import Any
+
+from pyinfra import logger
+
+from strongbox.engine.fact_cache import Question, question, recall
+from strongbox.engine.host_role import Part
+from strongbox.engine.operations import known, refuse
+from strongbox.roles.common.host.policy import Rules, rules
+from strongbox.system.archive import SOFTWARE
+
+#: A folder with programs that services read, in addition to the declared ones.
+_PROGRAMS = "/usr/local/lib"
+_ALLOW_USER_NAMESPACES = (
+    "run echo user.max_user_namespaces=64 | sudo tee /etc/sysctl.d/zz-user-namespaces.conf && "
+    "sudo sysctl --system, or see `strongbox help systems` for how to do without them"
+)
+
+
+def refusals(seen: Rules, with_pkcs12: bool, is_worker: bool = False) -> list[str]:
+    """Return a message, with the fix, for each restriction that blocks the host's service.
+
+    :param with_pkcs12: whether ``tls_store_type`` asks for PKCS#12 stores.
+    :param is_worker: whether the host has a store that is PKCS#12 regardless of that setting.
+    """
+    messages = []
+    if seen.closed:
+        ports = " ".join(f"--add-port={port}/tcp" for port in seen.closed)
+        messages.append(
+            f"firewalld blocks port {', '.join(map(str, seen.closed))}: run sudo firewall-cmd "
+            f"--permanent {ports} && sudo firewall-cmd --reload"
+        )
+    if seen.unread:
+        messages.append(
+            f"fapolicyd denies services access to programs in {', '.join(seen.unread)}: add the "
+            "rules from `strongbox help systems`"
+        )
+    if seen.no_folders:
+        messages.append(
+            "SELinux prevents systemd from creating a service's directories: run sudo setsebool -P "
+            "init_create_dirs on"
+        )
+    if seen.no_user_namespaces and not seen.running:
+        messages.append(
+            "user.max_user_namespaces is 0, but the service's sandbox needs a user namespace: "
+            f"{_ALLOW_USER_NAMESPACES}"
+        )
+    if seen.fips and is_worker:
+        messages.append(
+            "the host is in FIPS mode, in which OpenSSL cannot read PKCS#12 stores, and Kafka "
+            "Connect accepts no PEM store for its REST port: use a host that is not in FIPS mode "
+            "for this worker"
+        )
+    elif seen.fips and with_pkcs12:
+        messages.append(
+            "the host is in FIPS mode, in which OpenSSL cannot read PKCS#12 stores: set "
+            "tls_store_type = 'pem'"
+        )
+    return messages
+
+
+class OwnRules(Part):
+    """Prechecks that firewalld, fapolicyd, SELinux, FIPS mode and the kernel let the
+    service work.
+    """
+
+    @property
+    def _question(self) -> Question[Rules]:
+        """The query for the host's restrictions on its service."""
+        ports = sorted({item.port for item in self.here.listeners})
+        folders = [SOFTWARE, self.here.node.common.base_dir, _PROGRAMS]
+        return question(rules, ports, folders, self.here.node.unit, blank=Rules())
+
+    @property
+    def questions(self) -> Iterable[Question[Any]]:
+        return (self._question,)
+
+    @property
+    def obstacles(self) -> Iterable[Callable[[], object]]:
+        return (self._refuse,)
+
+    def _refuse(self) -> None:
+        restrictions = known(
+            recall(self._question), "the host's firewalld, fapolicyd, SELinux and FIPS settings"
+        )
+        if restrictions.no_user_namespaces and restrictions.running:
+            logger.warning(
+                f"{self.here.name}: user.max_user_namespaces is 0, so {self.here.node.unit} will "
+                f"not start again once it stops: {_ALLOW_USER_NAMESPACES}"
+            )
+        is_worker = any(store.pkcs12 for store in self.here.certificates.stores.values())
+        if messages := refusals(restrictions, self.here.node.tls.store_type == "pkcs12", is_worker):
+            raise refuse(f"\n    {self.here.name}: ".join(messages))

@@ -1,0 +1,167 @@
+"""Builds key inventory entries, with dates, for age recipients and for keys in key services.
+
+A key service is contacted only if `Use.ask` is set, because verification otherwise needs no
+credentials. The date of a service's key is that of its newest version, which is the one that
+encrypts.
+"""
+
+from __future__ import annotations
+
+import datetime
+from collections.abc import Callable
+from dataclasses import dataclass, replace
+from functools import cache
+
+from strongbox.compliance.crypto_assets import AES_256, AES_256_GCM, Algorithm, Key, KeyKind
+from strongbox.roles.custody import aws_kms
+from strongbox.roles.custody.kms import as_option
+from strongbox.roles.custody.mute_aws_logs import quiet
+from strongbox.roles.custody.protocol import CustodyError
+from strongbox.roles.custody.vault.client import VaultClient, VaultError
+
+_NOT_ASKED = "its key service is asked only if the key has a cryptoperiod"
+
+
+@dataclass(frozen=True)
+class Use:
+    """What a key is used for, as the key inventory reports it.
+
+    :param name: the key's label in this use, such as ``wrapping key``.
+    :param kind: None for a previous key, which only decrypts.
+    :param ask: whether to query the key service for the key's date.
+    """
+
+    name: str
+    purpose: str
+    kind: KeyKind | None = None
+    ask: bool = False
+
+
+def age_key(use: Use, recipient: str, setting: str, rotation: str) -> Key:
+    """Return the key inventory entry for an age recipient.
+
+    :param setting: the name of the setting that lists the recipient.
+    """
+    return Key(
+        id=recipient,
+        name=f"{use.name} {recipient}",
+        purpose=use.purpose,
+        place=f"age identity, with the holder that {setting} lists",
+        is_on_host=False,
+        is_observed=False,
+        algorithm=Algorithm("age (X25519)", "key-agree"),
+        material="private-key",
+        protection="its holder",
+        kind=use.kind,
+        rotation=rotation,
+    )
+
+
+def service_key(
+    use: Use, key: str, service: str, rotation: str, read: Callable[[Key], Key] | None = None
+) -> Key:
+    """Return the key inventory entry for a key in a key service, with its date if `use.ask` is set.
+
+    :param read: queries the service and returns the entry with its date, or raises `CustodyError`.
+    """
+    declared = Key(
+        id=key,
+        name=f"{use.name} {key}",
+        purpose=use.purpose,
+        place=service,
+        is_on_host=False,
+        is_observed=False,
+        algorithm=AES_256,
+        protection="the key service",
+        kind=use.kind,
+        date_error=_NOT_ASKED,
+        rotation=rotation,
+    )
+    if not (use.ask and read):
+        return declared
+    try:
+        return read(replace(declared, is_observed=True, date_error=""))
+    except CustodyError as error:
+        return replace(declared, date_error=str(error))
+
+
+def kms_key(use: Use, arn: str, endpoint: str = "") -> Key:
+    def fetch_key_date(key: Key) -> Key:
+        return replace(key, created=_kms_date(arn, endpoint))
+
+    rotation = f"aws kms rotate-key-on-demand {as_option(arn)}"
+    return replace(
+        service_key(use, arn, "AWS KMS", rotation, fetch_key_date), algorithm=AES_256_GCM
+    )
+
+
+def _kms_date(arn: str, endpoint: str) -> datetime.date:
+    """Return the date of a KMS key's latest rotation, or of its creation if it was never
+    rotated.
+    """
+    from botocore.exceptions import ClientError
+
+    try:
+        with quiet():
+            kms = aws_kms.client(aws_kms.region_of(arn), endpoint)
+            metadata = kms.describe_key(KeyId=arn)["KeyMetadata"]
+            pages = kms.get_paginator("list_key_rotations").paginate(KeyId=arn)
+            rotations = [
+                rotation.get("RotationDate") for page in pages for rotation in page["Rotations"]
+            ]
+    except Exception as error:  # credential providers raise errors of their own
+        code = type(error).__name__
+        if isinstance(error, ClientError):
+            code = str(error.response.get("Error", {}).get("Code", ""))
+        raise CustodyError(
+            f"AWS KMS did not return its rotations ({code}): check the network, and use "
+            "credentials that the key policy allows kms:DescribeKey and kms:ListKeyRotations"
+        ) from None
+    if dates := [date for date in rotations if date]:
+        return max(dates).astimezone(datetime.UTC).date()
+    is_replica = metadata.get("MultiRegionConfiguration", {}).get("MultiRegionKeyType") == "REPLICA"
+    if is_replica or metadata.get("Origin") in ("EXTERNAL", "EXTERNAL_KEY_STORE"):
+        raise CustodyError(
+            "its key material was imported or replicated, so it may be older than the KMS key: "
+            "rotate the key"
+        )
+    return metadata["CreationDate"].astimezone(datetime.UTC).date()
+
+
+def vault_key(use: Use, key: str, address: str, client: Callable[[], VaultClient]) -> Key:
+    """Return the key inventory entry for a Vault transit key.
+
+    :param key: NAMESPACE/MOUNT/NAME, or MOUNT/NAME without namespaces.
+    """
+    mount, _, name = key.rpartition("/")
+    path = f"{mount}/keys/{name}"
+
+    def fetch_key_details(found: Key) -> Key:
+        try:
+            data = client().ask(path)
+            created = datetime.datetime.fromtimestamp(
+                data["keys"][str(data["latest_version"])], datetime.UTC
+            )
+        except VaultError as refusal:
+            raise CustodyError(
+                f"Vault refuses to read {path} ({refusal}): check that the key exists, and give "
+                'the token\'s policy capabilities = ["read"] on that path'
+            ) from None
+        except (KeyError, TypeError, ValueError, OverflowError):
+            raise CustodyError(
+                f"{path} is not a symmetric key of a transit engine: correct the key's name"
+            ) from None
+        is_aes = data.get("type") == "aes256-gcm96"
+        return replace(
+            found,
+            created=created.date(),
+            algorithm=AES_256_GCM if is_aes else Algorithm(str(data.get("type")), "ae"),
+            protection=f"{found.protection}{' (exportable)' if data.get('exportable') else ''}",
+        )
+
+    rotation = f"vault write -address={address} -f {path}/rotate"
+    return service_key(use, key, f"Vault at {address}", rotation, fetch_key_details)
+
+
+#: A cached `kms_key`, so that a key that all hosts use is queried once per run.
+shared_kms_key = cache(kms_key)

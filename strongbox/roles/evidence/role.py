@@ -1,0 +1,72 @@
+"""Adds the key age check, and the inventory entries for SSH, to each host's verification."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Iterator
+from pathlib import Path
+
+from pyinfra import inventory
+
+from strongbox.compliance import cryptoperiods
+from strongbox.compliance.checks import Judgement, RoleClaim, switched_off
+from strongbox.compliance.crypto_assets import Algorithm, Asset, Key, KeyExchange, Protocol
+from strongbox.engine.host_role import Part
+from strongbox.roles.evidence import stored_reports
+from strongbox.roles.evidence.key_age import KEY_AGE, check_ages
+
+
+class KeyAges(Part):
+    """Contributes the check that no key is older than its cryptoperiod."""
+
+    checks = (KEY_AGE,)
+
+    @property
+    def claims(self) -> Iterable[RoleClaim]:
+        if not self.here.cryptoperiods.days:
+            return (switched_off(KEY_AGE, f"{cryptoperiods.SETTING} is not set"),)
+        return (RoleClaim(KEY_AGE, self._check),)
+
+    def _check(self) -> Judgement:
+        """Check the ages of the host's keys against their cryptoperiods."""
+        cluster = self.here.cluster
+        listed = stored_reports.first_listed(Path(cluster.evidence_dir) / cluster.name)
+        return check_ages(self.here.assets, self.here.cryptoperiods, listed, cryptoperiods.today())
+
+
+class Ssh(Part):
+    """Contributes the SSH connection and the SSH host key to the cryptographic inventory."""
+
+    @property
+    def assets(self) -> Iterator[Asset]:
+        """Yield the protocol and host key of this run's SSH connection.
+
+        sshd may accept other algorithms from other clients.
+        """
+        client = getattr(inventory.get_host(self.here.name).connector, "client", None)
+        transport = client.get_transport() if client else None
+        if transport is None:  # @local
+            return
+        offered = transport.get_security_options().kex
+        may_be_hybrid = any("mlkem" in name or "sntrup" in name for name in offered)
+        yield Protocol(
+            id=f"ssh-{self.here.name}",
+            name="SSH",
+            purpose="deploys, which carry the keys of volumes and keystores",
+            place="the connection of this verification",
+            family="ssh",
+            version="2",
+            suites=(transport.local_cipher,),
+            # paramiko does not expose the negotiated key exchange method.
+            key_exchange=None if may_be_hybrid else KeyExchange.CLASSICAL,
+        )
+        key = transport.get_remote_server_key()
+        yield Key(
+            id=f"ssh-{key.fingerprint}",
+            name="SSH host key",
+            purpose="authenticates the host to operators",
+            place="sshd",
+            algorithm=Algorithm(key.get_name(), "signature"),
+            bits=key.get_bits(),
+            material="private-key",
+            protection="not managed by strongbox",
+        )

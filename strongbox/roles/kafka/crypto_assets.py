@@ -1,0 +1,45 @@
+"""Lists the SCRAM passwords and OIDC signing keys for the cryptographic inventory."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+
+from strongbox.compliance.crypto_assets import Algorithm, Asset, Key
+from strongbox.engine.host_role import Part
+from strongbox.roles.kafka.scram_passwords import MECHANISMS
+
+
+class LoginAssets(Part):
+    """Adds SCRAM passwords and OIDC signing keys to the cryptographic inventory."""
+
+    @property
+    def assets(self) -> Iterator[Asset]:
+        settings = self.here.cluster.kafka
+        if settings is None or not self.here.lists_cluster_assets:
+            return
+        for name, user in sorted(settings.users.items()):
+            for short in user.mechanisms:
+                yield Key(
+                    id=f"scram-{short}-{name}",
+                    name=f"SCRAM password of {name}",
+                    purpose="authenticates the user",
+                    place="Kafka's metadata, and the client bundle",
+                    is_on_host=False,
+                    is_observed=False,
+                    algorithm=Algorithm(MECHANISMS[short], "kdf"),
+                    material="password",
+                    protection="a salted hash in Kafka; its holder",
+                )
+        for listener in settings.entrances:
+            if listener.provider:
+                yield Key(
+                    id=f"oidc-{listener.name}",
+                    name=f"OIDC signing keys of {listener.name}",
+                    purpose="sign access tokens",
+                    place=listener.provider.issuer,
+                    is_on_host=False,
+                    is_observed=False,
+                    algorithm=Algorithm("JWS, as the provider chooses", "signature"),
+                    material="public-key",
+                    protection="the identity provider",
+                )

@@ -1,0 +1,134 @@
+"""Lists the keys of message encryption for the key inventory."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterator, Mapping
+from functools import cache, partial
+from pathlib import Path
+from urllib.parse import urlsplit
+
+from strongbox.compliance.crypto_assets import AES_256_GCM, Algorithm, Key, KeyKind
+from strongbox.compliance.cryptoperiods import DATES_SETTING
+from strongbox.operator_io.text import few
+from strongbox.roles.custody.backend import certificates
+from strongbox.roles.custody.inventory_entries import Use, age_key, kms_key, vault_key
+from strongbox.roles.custody.settings import CustodySettings
+from strongbox.roles.custody.vault.client import VaultClient
+from strongbox.roles.custody.vault.settings import token
+from strongbox.roles.messages import signing_keys
+from strongbox.roles.messages.settings import MessagesSettings
+from strongbox.roles.tls.client_bundle import SIGNING_KEY
+
+_TOKEN_FILE = "~/.vault-token"  # noqa: S105
+
+
+def message_keys(settings: MessagesSettings, custody: CustodySettings, ask: bool) -> Iterator[Key]:
+    """Yield key inventory entries for the topics' keys.
+
+    Only the first key of a topic encrypts, so only that one has a cryptoperiod.
+
+    :param ask: whether to query the key services for the keys' dates.
+    """
+    client = cache(partial(_vault_client, settings, custody))
+    encrypting = {topic.keys[0] for topic in settings.topics.values()}
+    for key in dict.fromkeys(key for topic in settings.topics.values() for key in topic.keys):
+        topics = few([name for name, topic in settings.topics.items() if key in topic.keys])
+        use = Use("message key", f"wraps the data keys of {topics}", KeyKind.MESSAGE, ask)
+        if key not in encrypting:
+            use = Use("message key", f"only unwraps data keys of {topics}")
+        yield from _of_key(settings, key, use, client)
+    if settings.topics:
+        yield Key(
+            id="message-data-keys",
+            name="data keys",
+            purpose="encrypt records; each writer takes a new one within 30 hours",
+            place="the head of each record",
+            is_on_host=False,
+            is_observed=False,
+            algorithm=AES_256_GCM,
+            protection="the topic's message key",
+        )
+
+
+def _of_key(
+    settings: MessagesSettings, key: str, use: Use, client: Callable[[], VaultClient]
+) -> Iterator[Key]:
+    """Yield the key inventory entries for one message key: with age, one for each recipient."""
+    scheme, _, name = key.partition(":")
+    if scheme == "aws-kms":
+        yield kms_key(use, name, settings.aws_endpoint)
+    elif scheme == "vault":
+        path = f"{settings.vault_namespace.strip('/')}/{name}".lstrip("/")
+        yield vault_key(use, path, _vault_address(settings), client)
+    else:
+        rotation = (
+            "have each reader create an identity with `python -m strongbox_messages reader FILE`, "
+            "add the recipients to messages_age_recipients under a new key name and to "
+            f'{DATES_SETTING}, then move the topics to that key: see "Rotate a key" in '
+            "`strongbox help messages`. Readers need the old identity too, until the old records "
+            "are deleted"
+        )
+        for recipient in settings.age_recipients[name]:
+            yield age_key(use, recipient, "messages_age_recipients", rotation)
+
+
+def _vault_address(settings: MessagesSettings) -> str:
+    """Return Vault's address without a user name and password, which a report must not show."""
+    url = urlsplit(settings.vault_address)
+    return url._replace(netloc=url.netloc.rpartition("@")[2]).geturl().rstrip("/")
+
+
+def _vault_client(settings: MessagesSettings, custody: CustodySettings) -> VaultClient:
+    """Return a Vault client with the operator's login: the applications' token is not available
+    here.
+    """
+    address = _vault_address(settings)
+    if address == custody.vault_address.rstrip("/"):
+        return custody.vault_client()
+    login = partial(token, _TOKEN_FILE, "write a token to that file")
+    ca = certificates(settings.vault_ca_file, "messages_vault_ca_file")
+    return VaultClient(address, login, ca, "messages_vault_")
+
+
+def writer_keys(
+    settings: MessagesSettings,
+    folder: Path,
+    commands: Mapping[str, str],
+    connectors: Mapping[str, str],
+) -> Iterator[Key]:
+    """Yield key inventory entries for the signing keys that readers accept.
+
+    A writer signs with its newest key.
+
+    :param folder: ``issued`` in the CA directory.
+    :param commands: writer -> the command that renews its bundle.
+    :param connectors: connector -> the directory of its secrets on the workers.
+    """
+    for writer in sorted({name for topic in settings.topics.values() for name in topic.writers}):
+        dates = signing_keys.dates(folder, writer)
+        command = commands.get(writer, f"strongbox client -i INVENTORY {writer}")
+        location = "client bundle"
+        rotation = f"delete {SIGNING_KEY} from the bundle, if it is here, then run `{command}`"
+        if writer in connectors:
+            location = "the connector's secrets on the workers"
+            rotation = (
+                f"as root on every worker, run `rm -f {connectors[writer]}/*/{SIGNING_KEY}`, then "
+                "run `pyinfra INVENTORY deploys/connectors.py`. Readers refuse its new records "
+                "until they have new settings: see `strongbox help key-inventory`"
+            )
+        for index, public in enumerate(signing_keys.accepted(folder, writer)):
+            key_id = signing_keys.key_id(public)
+            yield Key(
+                id=key_id,
+                name=f"{'former ' if index else ''}signing key of {writer}",
+                purpose="still accepted by readers" if index else "signs encrypted records",
+                place=location,
+                is_on_host=False,
+                algorithm=Algorithm("ECDSA P-256", "signature"),
+                material="private-key",
+                protection="file permissions" if writer in connectors else "the application",
+                kind=None if index else KeyKind.SIGNING,
+                created=dates.get(key_id),
+                date_file=str(signing_keys.dates_path(folder, writer)),
+                rotation=rotation,
+            )

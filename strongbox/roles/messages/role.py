@@ -1,0 +1,52 @@
+"""Adds the message encryption check and its key inventory entries to a host."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Iterator
+from dataclasses import replace
+
+from strongbox.compliance.checks import Check, Judgement, RoleClaim, switched_off
+from strongbox.compliance.crypto_assets import Asset, KeyKind
+from strongbox.engine.host_role import Part
+from strongbox.roles.messages.crypto_assets import message_keys, writer_keys
+from strongbox.roles.messages.evidence import evaluate, sample
+from strongbox.roles.tls import identities
+
+MESSAGES = Check(
+    "messages.encrypted",
+    "Sampled recent messages in declared topics are encrypted, and name a declared writer and key",
+    ("PCI 3.5.1.2", "164.312(a)(2)(iv)", "SC-8(1)", "SC-28(1)"),
+)
+# TLS and encrypted volumes meet the other requirements, but not this one.
+_UNUSED = replace(MESSAGES, serves=("PCI 3.5.1.2",))
+
+
+class Messages(Part):
+    checks = (MESSAGES,)
+
+    @property
+    def claims(self) -> Iterable[RoleClaim]:
+        # One broker can read all topics.
+        if not self.here.is_first_broker:
+            return ()
+        if not self.here.cluster.messages.topics:
+            return (switched_off(_UNUSED, "messages_topics is not set"),)
+        return (RoleClaim(MESSAGES, self._check),)
+
+    @property
+    def assets(self) -> Iterator[Asset]:
+        cluster = self.here.cluster
+        if not (self.here.lists_cluster_assets and cluster.messages.topics):
+            return
+        ask = KeyKind.MESSAGE in self.here.cryptoperiods.days
+        yield from message_keys(cluster.messages, self.here.node.custody, ask)
+        folder = cluster.authority_folder
+        commands = {item.principal: item.command for item in identities.load(folder)}
+        issued = folder / identities.FOLDER
+        yield from writer_keys(cluster.messages, issued, commands, self.here.connector_secrets)
+
+    def _check(self) -> Judgement:
+        """Sample recent records on this broker and check that they are encrypted as declared."""
+        cluster = self.here.cluster
+        messages = sample(self.here.name, cluster.messages, self.here.running.layout.tmp)
+        return evaluate(cluster.messages, messages, cluster.access.topics)

@@ -1,0 +1,1 @@
+"""Code that runs on a broker host during a partition reassignment."""
