@@ -15,9 +15,9 @@ from cryptography.x509.oid import ExtendedKeyUsageOID
 from lab.state import USER, Lab
 from strongbox.declared.cluster import Cluster
 from strongbox.engine.plan import ManagedDirectory, ManagedFile
-from strongbox.roles.tls import stores
 from strongbox.roles.tls.operations import MODE as STORE_MODE
-from strongbox.roles.tls.reading import wanted_stores
+from strongbox.roles.tls.pki import keystores
+from strongbox.roles.tls.store_state import wanted_stores
 from strongbox.roles.zookeeper.files import four_letter_command
 from strongbox.services.java_service import stores_digest_command
 from strongbox.site import HostSite, site
@@ -86,7 +86,7 @@ def _stores(here: HostSite) -> list[dict[str, Any]]:
         found.append({
             "keystore": paths.keystore,
             "truststore": paths.truststore,
-            "trusted": stores.pem_truststore(item.trusted),
+            "trusted": keystores.pem_truststore(item.trusted),
             "mode": f"0{STORE_MODE}",
             "subject": spec.subject.rfc4514_string(),
             "issuer": item.issuer.subject.rfc4514_string(),

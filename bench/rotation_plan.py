@@ -11,16 +11,16 @@ import tracemalloc
 from pathlib import Path
 
 from bench.figures import options
-from strongbox.roles.tls import keys, leaf, new_authority
-from strongbox.roles.tls.authority import Authorities, Authority
 from strongbox.roles.tls.certificates import HostCertificates, Store
-from strongbox.roles.tls.findings import StoreObservation, StoreWanted
-from strongbox.roles.tls.keys import KeyType
-from strongbox.roles.tls.leaf import AuthorityName
+from strongbox.roles.tls.pki import ca_lifecycle, keys, profiles
+from strongbox.roles.tls.pki.authority import Authorities, Authority
+from strongbox.roles.tls.pki.keys import KeyType
+from strongbox.roles.tls.pki.profiles import AuthorityName
 from strongbox.roles.tls.plan import decide
-from strongbox.roles.tls.rotation.members import successions
+from strongbox.roles.tls.rotation.participants import successions
 from strongbox.roles.tls.rotation.plan import foresee
 from strongbox.roles.tls.settings import TlsSettings
+from strongbox.roles.tls.store_diff import StoreObservation, StoreWanted
 
 CLUSTER, YEAR = "payments", datetime.timedelta(days=365)
 Seen = dict[str, dict[str, StoreObservation]]
@@ -34,7 +34,7 @@ def make(
     generations = {
         name: (
             Authority(
-                name, 1, new_authority.self_signed(CLUSTER, name, 1, key, 3650, now),
+                name, 1, ca_lifecycle.self_signed(CLUSTER, name, 1, key, 3650, now),
                 Path(f"{name}-g1.key.age"),
             ),
         )
@@ -45,9 +45,9 @@ def make(
     for number in range(count):
         name = f"kafka{number}"
         specs = {
-            "internal": leaf.broker_internal(CLUSTER, name),
-            "client": leaf.broker_client_listener(CLUSTER, name),
-            "zookeeper": leaf.broker_zookeeper_client(CLUSTER),
+            "internal": profiles.broker_internal(CLUSTER, name),
+            "client": profiles.broker_client_listener(CLUSTER, name),
+            "zookeeper": profiles.broker_zookeeper_client(CLUSTER),
         }
         hosts[name] = HostCertificates(
             name,
@@ -61,7 +61,7 @@ def make(
         seen[name] = {}
         for store, spec in specs.items():
             issuer = generations[spec.authority][0].certificate
-            made = leaf.issue(spec, issuer, issuers[spec.authority], YEAR, now)
+            made = profiles.issue(spec, issuer, issuers[spec.authority], YEAR, now)
             seen[name][store] = StoreObservation(
                 True, (made.certificate,), keys.spki_sha256(made.key), True, (issuer,)
             )  # fmt: skip

@@ -20,7 +20,7 @@ from lab.describe import describe
 from lab.dist.__main__ import KAFKA_3, KAFKA_4
 from lab.state import MOST_DATA_DISKS, PROJECT, USER, Host, Lab, LabError, current, environment
 from strongbox.roles.custody import age_identity
-from strongbox.roles.tls import identities, stores
+from strongbox.roles.tls.pki import issued_certificates, keystores
 
 _BEGAN = time.monotonic()
 
@@ -304,12 +304,12 @@ def run(lab: Lab, /, messages: int, verify: bool, **size: Any) -> None:
 
 def _is_newest(lab: Lab, name: str, operator: bool) -> bool:
     """Whether nobody has renewed that identity elsewhere, as one does when authorities change."""
-    who = identities.principal(name, operator)
-    issued = {item.principal: item for item in identities.load(lab.authority_dir / "lab")}
+    who = issued_certificates.principal(name, operator)
+    issued = {item.principal: item for item in issued_certificates.load(lab.authority_dir / "lab")}
     if who not in issued:
         return True  # forgotten on purpose
     newest = issued[who].certificate
-    return newest in stores.read_pem((lab.clients / name / "keystore.pem").read_bytes())
+    return newest in keystores.read_pem((lab.clients / name / "keystore.pem").read_bytes())
 
 
 def _is_closed(lab: Lab, host: Host) -> bool:

@@ -41,8 +41,8 @@ from strongbox.cli.messages import messages as messages_commands
 from strongbox.cli.metrics import metrics
 from strongbox.cli.mirror import mirror
 from strongbox.protocol.run_name import named_run
-from strongbox.roles.tls import authority, new_authority, passphrase, stores
-from strongbox.roles.tls.leaf import AuthorityName
+from strongbox.roles.tls.pki import authority, ca_lifecycle, keystores, passphrase
+from strongbox.roles.tls.pki.profiles import AuthorityName
 from strongbox.roles.tls.settings import TlsSettings
 from strongbox.running import drift as drifting
 from strongbox.running.lines import counted, step
@@ -333,7 +333,7 @@ def ca_init(inventory: str) -> None:
     if not keyring.service:
         passphrase.require_strong(keyring.passphrase())
     try:
-        authorities = new_authority.create(
+        authorities = ca_lifecycle.create(
             settings.authority_dir,
             cluster.name,
             keyring,
@@ -375,7 +375,7 @@ def _show_authorities(authorities: authority.Authorities, settings: TlsSettings)
             entry.certificate.subject.rfc4514_string(),
             entry.stage.name.lower(),
             str((entry.certificate.not_valid_after_utc - now).days),
-            stores.fingerprint(entry.certificate),
+            keystores.fingerprint(entry.certificate),
         )
         for entry in authorities.all()
     ]

@@ -5,10 +5,10 @@ from __future__ import annotations
 import click
 
 from strongbox.cli.command import OneLine, declared, inventory_option
-from strongbox.roles.tls import manifest
 from strongbox.roles.tls.client_bundle import Issuer
-from strongbox.roles.tls.leaf import AuthorityName
-from strongbox.roles.tls.manifest import Manifest, ManifestError
+from strongbox.roles.tls.pki import manifest
+from strongbox.roles.tls.pki.manifest import Manifest, ManifestError
+from strongbox.roles.tls.pki.profiles import AuthorityName
 
 
 @click.command(name="sign")

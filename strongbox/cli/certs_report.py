@@ -14,8 +14,8 @@ from cryptography import x509
 from rich.table import Table
 
 from strongbox.operator_io import atomic_write
-from strongbox.roles.tls import stores
-from strongbox.roles.tls.overview import Entry, Kind, Overview
+from strongbox.roles.tls.expiry_report import Entry, Kind, Overview
+from strongbox.roles.tls.pki import keystores
 
 _METRIC = "strongbox_certificate"
 
@@ -63,7 +63,7 @@ def _json(entry: Entry, overview: Overview) -> dict[str, Any]:
             "subject": certificate.subject.rfc4514_string(),
             "issuer": certificate.issuer.rfc4514_string(),
             "serial": f"{certificate.serial_number:x}",
-            "sha256": stores.fingerprint(certificate),
+            "sha256": keystores.fingerprint(certificate),
             "not_before": certificate.not_valid_before_utc.isoformat(),
             "not_after": certificate.not_valid_after_utc.isoformat(),
             "days_left": _days_left(certificate, overview),

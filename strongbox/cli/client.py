@@ -15,13 +15,14 @@ from strongbox.cli.command import OneLine, declared, inventory_option
 from strongbox.cli.messages import to_do, warn_if_unsigned
 from strongbox.declared.cluster import Cluster
 from strongbox.roles.kafka.scram_passwords import MECHANISMS, password
-from strongbox.roles.tls import client_bundle, identities
-from strongbox.roles.tls.authority import can_open_keys
+from strongbox.roles.tls import client_bundle
 from strongbox.roles.tls.bearer import Bearer
 from strongbox.roles.tls.client_bundle import Client, Issuer, Login
-from strongbox.roles.tls.findings import summary
-from strongbox.roles.tls.identities import Identity, IdentityError, Told
-from strongbox.roles.tls.leaf import AuthorityName
+from strongbox.roles.tls.pki import issued_certificates
+from strongbox.roles.tls.pki.authority import can_open_keys
+from strongbox.roles.tls.pki.issued_certificates import Identity, IdentityError, Told
+from strongbox.roles.tls.pki.profiles import AuthorityName
+from strongbox.roles.tls.store_diff import summary
 from strongbox.site import bearer, compression, name_problem, outside, servers
 from strongbox.site.messages import ApplicationMessages
 
@@ -123,7 +124,9 @@ def client(
     if previous and not is_out_given:
         issuer.require_signed_output(previous)
     proven = partial(issuer.proven, AuthorityName.CLIENTS)
-    application = ApplicationMessages(cluster, identities.principal(name, operator), proven=proven)
+    application = ApplicationMessages(
+        cluster, issued_certificates.principal(name, operator), proven=proven
+    )
     signing_keys = application.signing_keys()
     bundle = client_bundle.create(
         out,
@@ -222,7 +225,9 @@ def _recorded(folder: Path, name: str, operator: bool, listener: str = "") -> Id
     would wait for, and a different listener would change how an application connects.
     """
     try:
-        (identity,) = identities.given(folder, identities.principal(name, operator), listener)
+        (identity,) = issued_certificates.given(
+            folder, issued_certificates.principal(name, operator), listener
+        )
         return identity
     except IdentityError as error:
         raise OneLine(f"{error} (for a new or forgotten client, leave out --renew)") from None
@@ -236,11 +241,11 @@ def _forget(
     :param listener: remove only the entry for this listener; empty for all listeners.
     :param outside: the listeners that accept certificates from external CAs.
     """
-    principal = identities.principal(name, operator)
+    principal = issued_certificates.principal(name, operator)
     listener_filter = {"": None, "CLIENT": ""}.get(listener, listener)
-    removed = identities.given(folder, principal, listener_filter)
+    removed = issued_certificates.given(folder, principal, listener_filter)
     try:
-        identities.forget(folder, name, operator, listener_filter)
+        issued_certificates.forget(folder, name, operator, listener_filter)
     except OSError as error:
         raise OneLine(
             f"{error.filename}: {error.strerror}; the client's record was not removed: make the CA "

@@ -21,11 +21,12 @@ from strongbox.operator_io.secret_source import SecretError
 from strongbox.roles.custody.kms_policy import LIMIT, in_account_of, printed
 from strongbox.roles.messages.policy import kms, vault
 from strongbox.roles.messages.settings import MessagesSettings, key_name
-from strongbox.roles.tls import client_bundle, identities, manifest
+from strongbox.roles.tls import client_bundle
 from strongbox.roles.tls.client_bundle import MESSAGES, Issuer
-from strongbox.roles.tls.identities import Told
-from strongbox.roles.tls.leaf import AuthorityName
-from strongbox.roles.tls.manifest import Manifest
+from strongbox.roles.tls.pki import issued_certificates, manifest
+from strongbox.roles.tls.pki.issued_certificates import Told
+from strongbox.roles.tls.pki.manifest import Manifest
+from strongbox.roles.tls.pki.profiles import AuthorityName
 from strongbox.site.messages import ApplicationMessages, other_use, place_in
 
 _MOST = LIMIT - 2_500  # leaves room for the statements of the key's administrators
@@ -74,7 +75,9 @@ def settings(inventory: str, name: str, out: Path | None, location: str) -> None
             "it to a topic's writers or readers"
         )
     # The entry for the CLIENT listener comes first.
-    issued = (it for it in identities.load(cluster.authority_folder) if it.principal == name)
+    issued = (
+        it for it in issued_certificates.load(cluster.authority_folder) if it.principal == name
+    )
     identity = next(issued, None)
     saved_options = identity.told if identity and not out else Told()
     folder = (out or Path(saved_options.out or "clients")) / (identity.name if identity else name)

@@ -14,10 +14,11 @@ import click
 from strongbox.cli.command import OneLine, declared, inventory_option
 from strongbox.operator_io import atomic_write
 from strongbox.roles.metrics import monitoring_config
-from strongbox.roles.tls import client_bundle, identities, manifest
+from strongbox.roles.tls import client_bundle
 from strongbox.roles.tls.client_bundle import Issuer
-from strongbox.roles.tls.identities import Told
-from strongbox.roles.tls.leaf import EXPORTER_NAME
+from strongbox.roles.tls.pki import issued_certificates, manifest
+from strongbox.roles.tls.pki.issued_certificates import Told
+from strongbox.roles.tls.pki.profiles import EXPORTER_NAME
 from strongbox.site import exporters
 
 _PLACE = re.compile(r'^rule_files: \["(.+)/rules\.yml"\]$', re.MULTILINE)
@@ -54,9 +55,9 @@ def metrics(inventory: str, out: Path | None, location: str, renew: bool, forget
         )
     cluster = declared(inventory)
     issuer = Issuer.of(cluster.shared.tls, cluster.name)
-    record = (issuer.authorities.folder, "prometheus", True, identities.METRICS)
+    record = (issuer.authorities.folder, "prometheus", True, issued_certificates.METRICS)
     if forget:
-        identities.forget(*record)
+        issued_certificates.forget(*record)
         click.echo("CA rotations no longer wait for Prometheus")
         return
     if not (hosts := exporters(cluster)):
@@ -64,7 +65,7 @@ def metrics(inventory: str, out: Path | None, location: str, renew: bool, forget
             "no host serves metrics: set metrics_port in group_data/all.py, such as 9100, and run "
             "deploys/site.py"
         )
-    previous = identities.last(*record)
+    previous = issued_certificates.last(*record)
     saved_options = previous.told if previous else Told()
     is_out_given, out = bool(out), out or Path(saved_options.out or "metrics")
     folder = out / cluster.name
@@ -84,11 +85,11 @@ def metrics(inventory: str, out: Path | None, location: str, renew: bool, forget
         for name, content in monitoring_config.files(cluster.name, hosts, target_dir).items():
             atomic_write.write(folder / name, content, 0o644)
         new_options = Told(str(out), location and target_dir)
-        current = identities.last(*record)
+        current = issued_certificates.last(*record)
         if current and needs_certificate:
             issuer.sign(current.authority, manifest.output_entry(current, new_options.out))
         if current and current.told != new_options:
-            identities.record(record[0], replace(current, told=new_options))
+            issued_certificates.record(record[0], replace(current, told=new_options))
     except OSError as error:
         raise OneLine(
             f"{error.filename or folder}: {error.strerror}: check that this path is writable, then "

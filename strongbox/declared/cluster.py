@@ -51,8 +51,8 @@ from strongbox.roles.migration.settings import MigrateSettings
 from strongbox.roles.moves.settings import MoveSettings
 from strongbox.roles.patches.settings import PatchSettings
 from strongbox.roles.redaction.settings import RedactionSettings
-from strongbox.roles.tls import authority
 from strongbox.roles.tls import settings as tls_settings
+from strongbox.roles.tls.pki import authority
 from strongbox.roles.tls.rotation.settings import RotateSettings
 from strongbox.roles.tls.settings import TlsSettings
 from strongbox.roles.volumes.files import known_volumes

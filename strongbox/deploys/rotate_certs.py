@@ -15,10 +15,10 @@ from strongbox.engine.operations import barrier, in_run, refuse
 from strongbox.roles.connect import deploy as connect
 from strongbox.roles.controller import deploy as controller
 from strongbox.roles.kafka import deploy as kafka
-from strongbox.roles.tls.requests import all_are_signed
+from strongbox.roles.tls.csr import all_are_signed
 from strongbox.roles.tls.rotation import deploy as rotation
 from strongbox.roles.tls.rotation import recovery
-from strongbox.roles.tls.rotation.members import Fleet
+from strongbox.roles.tls.rotation.participants import Fleet
 from strongbox.roles.tls.rotation.plan import Step
 from strongbox.roles.zookeeper import deploy as zookeeper
 from strongbox.running.session import begin

@@ -22,8 +22,8 @@ from strongbox.roles.access.plan import revoked
 from strongbox.roles.access.usage import ANONYMOUS, Noted, Use, of_applications, together
 from strongbox.roles.kafka.facts import runs_kafka_3_question
 from strongbox.roles.kafka.settings import KafkaSettings
-from strongbox.roles.tls import identities
-from strongbox.roles.tls.identities import Identity
+from strongbox.roles.tls.pki import issued_certificates
+from strongbox.roles.tls.pki.issued_certificates import Identity
 from strongbox.running.hosts import Hosts, Unanswered, opened
 from strongbox.services.kafka_node import BROKER_PRINCIPAL
 from strongbox.site.access import noting, questions, super_users
@@ -74,7 +74,7 @@ def look(inventory: str, now: datetime.datetime) -> tuple[str, list[Holder]]:
         return principals.setdefault(name, Holder(name))
 
     for name, method in _ways(
-        kafka, identities.load(cluster.authority_folder), broker_state["logins"], now
+        kafka, issued_certificates.load(cluster.authority_folder), broker_state["logins"], now
     ):
         get_principal(name).ways_in.append(method)
     for name in cluster.names_on_workers:

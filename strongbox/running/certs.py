@@ -11,9 +11,9 @@ from typing import Any
 # that opens connections.
 import pyinfra_cli  # noqa: F401
 
-from strongbox.roles.tls import authority, external, identities, overview
-from strongbox.roles.tls.authority import Authorities
+from strongbox.roles.tls import expiry_report
 from strongbox.roles.tls.certificates import HostCertificates
+from strongbox.roles.tls.expiry_report import Entry, Overview
 from strongbox.roles.tls.facts import (
     HostStores,
     Served,
@@ -21,8 +21,9 @@ from strongbox.roles.tls.facts import (
     served_question,
     stores_question,
 )
-from strongbox.roles.tls.overview import Entry, Overview
-from strongbox.roles.tls.reading import spread, strangers
+from strongbox.roles.tls.pki import authority, external_ca, issued_certificates
+from strongbox.roles.tls.pki.authority import Authorities
+from strongbox.roles.tls.store_state import spread, strangers
 from strongbox.running.hosts import Unanswered, opened
 from strongbox.site import fleet
 
@@ -39,19 +40,19 @@ def look(inventory: str, now: datetime.datetime) -> Overview:
         desired = {**all_hosts.hosts, **all_hosts.absent}
         settings = hosts.cluster.shared.tls
         authorities = authority.load(settings.authority_dir, hosts.cluster.name)
-        issued = identities.load(authorities.folder)
+        issued = issued_certificates.load(authorities.folder)
         stores = [store for item in desired.values() for store in item.stores.values()]
         files = sorted({store.issuers for store in stores if store.issuers})
-        external_issuers = {file: external.issuers(file) for file in files}
+        external_issuers = {file: external_ca.issuers(file) for file in files}
         answers = hosts.ask_all(hosts.cluster.nodes, lambda host: _read(host, desired[host.name]))
     entries = [
-        *overview.of_authorities(authorities, settings, now),
+        *expiry_report.of_authorities(authorities, settings, now),
         *(
             entry
             for file, issuers in external_issuers.items()
-            for entry in overview.of_issuers(file, issuers, settings, now)
+            for entry in expiry_report.of_issuers(file, issuers, settings, now)
         ),
-        *overview.of_identities(issued, authorities, settings.renew_fraction, now),
+        *expiry_report.of_identities(issued, authorities, settings.renew_fraction, now),
     ]
     unknown: dict[str, str] = {}
     for name, answer in answers.items():
@@ -85,8 +86,8 @@ def _of_host(
     observed = disk.stores
     fraction = spread(certificates.settings.renew_fraction, certificates.hostname)
     foreign = strangers(certificates, observed, authorities, now)
-    silent_ports = overview.silent(certificates.listeners, ports)
+    silent_ports = expiry_report.silent(certificates.listeners, ports)
     return [
-        *overview.of_stores(name, observed, fraction, now, foreign, authorities.retired()),
-        *overview.of_ports(name, observed, certificates.listeners, ports),
+        *expiry_report.of_stores(name, observed, fraction, now, foreign, authorities.retired()),
+        *expiry_report.of_ports(name, observed, certificates.listeners, ports),
     ], f"no answer on port {', '.join(map(str, silent_ports))}" if silent_ports else ""

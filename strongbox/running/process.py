@@ -11,7 +11,7 @@ import sys
 from typing import NoReturn
 
 from strongbox.declared.cluster import Cluster
-from strongbox.roles.tls import passphrase
+from strongbox.roles.tls.pki import passphrase
 
 
 def no_core_dumps() -> None:

@@ -23,7 +23,7 @@ from strongbox.roles.access.revocations import RevocationListError
 from strongbox.roles.connect import rest_access
 from strongbox.roles.kafka.external_principals import Application
 from strongbox.roles.kafka.scram_passwords import User
-from strongbox.roles.tls import identities
+from strongbox.roles.tls.pki import issued_certificates
 from strongbox.running.access import from_any
 from strongbox.running.hosts import Hosts, Unanswered, opened
 from strongbox.site.access import questions, super_user_probes
@@ -95,7 +95,7 @@ def revoke(inventory: str, name: str, operator: bool, dry: bool) -> Revoked:
         all_listeners = hosts.cluster.kafka.entrances if hosts.cluster.kafka else ()
         listeners = [
             item.listener
-            for item in identities.load(folder)
+            for item in issued_certificates.load(folder)
             if item.principal == principal and item.listener
         ] or [
             item.name
@@ -111,7 +111,7 @@ def revoke(inventory: str, name: str, operator: bool, dry: bool) -> Revoked:
             or _is_listed(hosts.cluster, principal)
             or any(acl.principal == f"User:{principal}" for acl in before)
         ):
-            identities.named(identities.load(folder), principal)
+            issued_certificates.named(issued_certificates.load(folder), principal)
         denied = denials(f"User:{principal}")
         needs_acls = not denied <= before
         if needs_acls and not dry:
@@ -133,7 +133,7 @@ def revoke(inventory: str, name: str, operator: bool, dry: bool) -> Revoked:
     if not dry:
         # CA rotations must not wait for a revoked client.
         try:
-            identities.forget(folder, name, operator)
+            issued_certificates.forget(folder, name, operator)
         except OSError as error:
             unless = " unless it is a super user" if unchecked else ""
             raise RevokeError(
@@ -223,7 +223,7 @@ def _principal(cluster: Cluster, name: str, operator: bool) -> str:
     """Return the Kafka principal for the client `name`, without the ``User:`` prefix."""
     # Accept NAME@operators too, as all listings show operators that way.
     operator, name = operator or name.endswith("@operators"), name.removesuffix("@operators")
-    principal = identities.principal(name, operator)
+    principal = issued_certificates.principal(name, operator)
     is_person = principal.lower().partition("@")[2] in _domains(cluster)
     return principal.lower() if is_person else principal
 

@@ -13,9 +13,9 @@ from strongbox.roles.access.revocations import RevocationListError
 from strongbox.roles.connect.files import KAFKA, PRINCIPAL, REST, USER, ConnectHost, Layout
 from strongbox.roles.connect.operations import CONNECT
 from strongbox.roles.connect.rest_access import Operators
-from strongbox.roles.tls import leaf
 from strongbox.roles.tls.certificates import Store
-from strongbox.roles.tls.stores import StoreType, paths
+from strongbox.roles.tls.pki import profiles
+from strongbox.roles.tls.pki.keystores import StoreType, paths
 from strongbox.site import connectors, parts
 
 unit, life = USER, CONNECT
@@ -62,10 +62,10 @@ def stores(cluster: Cluster, node: Node) -> Mapping[str, Store]:
     """Return a worker's keystores, for its REST API and for Kafka, by base path."""
     worker, common = connectors.worker(cluster, node), node.common
     port = Listener(worker.port, "https", "cluster", "CONNECT")
-    rest = leaf.worker(cluster.name, common.hostname, common.addresses)
+    rest = profiles.worker(cluster.name, common.hostname, common.addresses)
     return {
         worker.store(REST): Store(rest, (port,), shown_as="cluster", pkcs12=True),
         worker.store(KAFKA): Store(
-            leaf.client(cluster.name, PRINCIPAL), shown_as="clients", kafka_client=True
+            profiles.client(cluster.name, PRINCIPAL), shown_as="clients", kafka_client=True
         ),
     }

@@ -22,13 +22,13 @@ from strongbox.roles.connectors.plugins import Converter, PluginArchive
 from strongbox.roles.connectors.role import ConnectorsHost
 from strongbox.roles.connectors.settings import names_of_mirror
 from strongbox.roles.messages import signing_keys
-from strongbox.roles.tls import identities
 from strongbox.roles.tls.certificates import HostCertificates
 from strongbox.roles.tls.client_bundle import SIGNING_KEY, Issuer
 from strongbox.roles.tls.deploy import open_signing_keys, proven_manifest
-from strongbox.roles.tls.leaf import AuthorityName
-from strongbox.roles.tls.manifest import Manifest
 from strongbox.roles.tls.operations import keyring
+from strongbox.roles.tls.pki import issued_certificates
+from strongbox.roles.tls.pki.manifest import Manifest
+from strongbox.roles.tls.pki.profiles import AuthorityName
 from strongbox.site import parts
 from strongbox.site.messages import ApplicationMessages, record_signing_key
 from strongbox.system.archive import ArchiveError, resolve
@@ -174,7 +174,7 @@ def read(cluster: Cluster, stores: Callable[[str], HostCertificates]) -> Declare
     keys, new_keys = _signing_keys(cluster, environment.secrets)
     for name, key in keys.items():
         files.setdefault(name, {})[SIGNING_KEY] = key.decode()
-    record_dir = cluster.authority_folder / identities.FOLDER
+    record_dir = cluster.authority_folder / issued_certificates.FOLDER
     first = next(iter(workers(cluster)))
     proven = cache(lambda: proven_manifest(stores(first), AuthorityName.CLIENTS))
     unrecorded = [

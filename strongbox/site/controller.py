@@ -11,8 +11,8 @@ from strongbox.roles.controller.files import STORE, USER, ControllerHost, Layout
 from strongbox.roles.controller.operations import CONTROLLER
 from strongbox.roles.controller.settings import ControllerSettings, decided_by
 from strongbox.roles.migration.plan import Phase
-from strongbox.roles.tls import leaf
 from strongbox.roles.tls.certificates import Store
+from strongbox.roles.tls.pki import profiles
 from strongbox.site import parts
 
 unit, life = USER, CONTROLLER
@@ -49,12 +49,12 @@ def stores(cluster: Cluster, node: Node) -> Mapping[str, Store]:
         optional=is_down,
         hybrid=settings.is_hybrid,
     )
-    spec = leaf.controller(cluster.name, node.common.hostname, node.common.addresses)
+    spec = profiles.controller(cluster.name, node.common.hostname, node.common.addresses)
     own = {_store(node): Store(spec, (port,), shown_as="cluster")}
     if not cluster.zookeepers:
         return own
     # During a migration to KRaft, controllers write to the brokers' znodes.
-    client = Store(leaf.broker_zookeeper_client(cluster.name))
+    client = Store(profiles.broker_zookeeper_client(cluster.name))
     return own | {parts.as_zookeeper_client(node): client}
 
 

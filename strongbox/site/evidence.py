@@ -30,10 +30,10 @@ from strongbox.roles.kafka.layout import CHROOT
 from strongbox.roles.kafka.operations import KAFKA, Brokers, gate, in_sync_command
 from strongbox.roles.messages.evidence import plaintext_allowed
 from strongbox.roles.metrics.role import Metrics
-from strongbox.roles.tls import authority, external, leaf
-from strongbox.roles.tls.authority import AuthorityError
-from strongbox.roles.tls.reading import spread
-from strongbox.roles.tls.stores import pem_truststore
+from strongbox.roles.tls.pki import authority, external_ca, profiles
+from strongbox.roles.tls.pki.authority import AuthorityError
+from strongbox.roles.tls.pki.keystores import pem_truststore
+from strongbox.roles.tls.store_state import spread
 from strongbox.roles.volumes import scripts
 from strongbox.site.hosts import PARTS, HostSite, site
 
@@ -219,11 +219,11 @@ def _short_of(node: Node) -> dict[str, list[str]]:
 
 def _external_roots(cluster: Cluster, node: Node) -> dict[str, str]:
     """Return the external CA's roots, in PEM, under the name of each CA that it replaces."""
-    signed = [str(name) for name in leaf.AuthorityName if node.tls.signed_outside(name)]
-    roots: external.Chain = ()
+    signed = [str(name) for name in profiles.AuthorityName if node.tls.signed_outside(name)]
+    roots: external_ca.Chain = ()
     if signed:
-        with suppress(external.ExternalError):  # `wire.issuer` is then unknown
-            roots = external.roots(cluster.authority_folder, datetime.datetime.now(datetime.UTC))
+        with suppress(external_ca.ExternalError):  # `wire.issuer` is then unknown
+            roots = external_ca.roots(cluster.authority_folder, datetime.datetime.now(datetime.UTC))
     return dict.fromkeys(signed, pem_truststore(roots).decode())
 
 
@@ -272,7 +272,7 @@ def _broker(here: HostSite) -> ExpectedBroker | None:
     )
     server = next(iter(here.ensemble.values()), None)
     is_first = here.broker == next(iter(here.brokers.values()))
-    owner = leaf.broker_zookeeper_client(here.broker.common.cluster).subject
+    owner = profiles.broker_zookeeper_client(here.broker.common.cluster).subject
     return ExpectedBroker(
         id=here.broker.settings.broker_id,
         hostname=here.broker.common.hostname,

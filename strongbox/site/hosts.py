@@ -49,12 +49,12 @@ from strongbox.roles.metrics.role import Metrics
 from strongbox.roles.patches.role import Patches
 from strongbox.roles.redaction.files import Redactor
 from strongbox.roles.redaction.role import Logs
-from strongbox.roles.tls.assets import CertificateAssets
 from strongbox.roles.tls.certificates import HostCertificates, Store
+from strongbox.roles.tls.crypto_assets import CertificateAssets
 from strongbox.roles.tls.facts import differs_from_disk
-from strongbox.roles.tls.part import Certificates
-from strongbox.roles.tls.reading import stores_due, stores_usable
-from strongbox.roles.tls.rotation.members import Fleet
+from strongbox.roles.tls.role import Certificates
+from strongbox.roles.tls.rotation.participants import Fleet
+from strongbox.roles.tls.store_state import stores_due, stores_usable
 from strongbox.roles.volumes.boot.files import KeyService
 from strongbox.roles.volumes.files import VolumesHost
 from strongbox.roles.volumes.operations import was_closed

@@ -11,8 +11,8 @@ from strongbox.roles.kafka.operations import KAFKA
 from strongbox.roles.kafka.releases import faults
 from strongbox.roles.kafka.settings import Entrance, KafkaSettings
 from strongbox.roles.migration.plan import Phase
-from strongbox.roles.tls import leaf
 from strongbox.roles.tls.certificates import Store
+from strongbox.roles.tls.pki import profiles
 from strongbox.site import parts
 
 unit, life = USER, KAFKA
@@ -55,7 +55,7 @@ def stores(cluster: Cluster, node: Node) -> Mapping[str, Store]:
     tls = Layout(common.base_dir).tls
     hybrid = settings.is_internal_hybrid
     internal = Store(
-        leaf.broker_internal(cluster.name, common.hostname, common.addresses),
+        profiles.broker_internal(cluster.name, common.hostname, common.addresses),
         (Listener(settings.internal_port, "kafka", "cluster", "INTERNAL", hybrid=hybrid),),
         shown_as="cluster",
     )
@@ -65,7 +65,7 @@ def stores(cluster: Cluster, node: Node) -> Mapping[str, Store]:
     }
     zookeeper = {
         parts.as_zookeeper_client(node): Store(
-            leaf.broker_zookeeper_client(cluster.name), shown_as="zookeeper"
+            profiles.broker_zookeeper_client(cluster.name), shown_as="zookeeper"
         )
     } if cluster.zookeepers else {}  # fmt: skip
     return {f"{tls}/internal": internal} | entrances | zookeeper
@@ -82,7 +82,7 @@ def _entrance(cluster: Cluster, node: Node, settings: KafkaSettings, item: Entra
         is_other_ca_identity and node.tls.client_issuer == "own"
     )
     return Store(
-        leaf.broker_client_listener(
+        profiles.broker_client_listener(
             cluster.name,
             name,
             node.common.addresses,

@@ -13,7 +13,7 @@ from strongbox.declared.cluster import Cluster
 from strongbox.operator_io.text import decode
 from strongbox.roles.messages import files, signing_keys
 from strongbox.roles.messages.files import KEY_FILE
-from strongbox.roles.tls import client_bundle, identities, manifest
+from strongbox.roles.tls import client_bundle
 from strongbox.roles.tls.client_bundle import (
     JAVA,
     JAVA_MESSAGES,
@@ -26,8 +26,9 @@ from strongbox.roles.tls.client_bundle import (
     java_properties,
     uncompressed,
 )
-from strongbox.roles.tls.leaf import AuthorityName
-from strongbox.roles.tls.manifest import Manifest
+from strongbox.roles.tls.pki import issued_certificates, manifest
+from strongbox.roles.tls.pki.manifest import Manifest
+from strongbox.roles.tls.pki.profiles import AuthorityName
 
 _ENCRYPT = {"value.serializer": "strongbox.messages.EncryptingSerializer"}
 _DECRYPT = {
@@ -55,7 +56,7 @@ class ApplicationMessages:
     ) -> None:
         settings, self._proven = cluster.messages, proven
         self._settings, self.name, self._coming = settings, name, coming or {}
-        self._record = cluster.authority_folder / identities.FOLDER
+        self._record = cluster.authority_folder / issued_certificates.FOLDER
         self.writes, self.reads = files.written(settings, name), files.read(settings, name)
 
     def bundled(
@@ -122,7 +123,7 @@ class ApplicationMessages:
         return sorted(
             name
             for name in names - {self.name}
-            if identities.on_record(self._record.parent, name, False, listener=None)
+            if issued_certificates.on_record(self._record.parent, name, False, listener=None)
         )
 
     def _accepted(self) -> dict[str, list[str]]:
@@ -144,7 +145,7 @@ def record_signing_key(issuer: Issuer, writer: str, private: bytes, is_new: bool
     """
     entry = manifest.writer_entry(writer, signing_keys.public_key(writer, private))
     issuer.sign(AuthorityName.CLIENTS, entry)
-    folder = issuer.authorities.folder / identities.FOLDER
+    folder = issuer.authorities.folder / issued_certificates.FOLDER
     signing_keys.record(folder, writer, private)
     if is_new:
         signing_keys.record_date(folder, writer, private, cryptoperiods.today())

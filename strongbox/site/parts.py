@@ -38,11 +38,11 @@ from strongbox.roles.metrics.files import exporter
 from strongbox.roles.metrics.files import folders as metrics_folders
 from strongbox.roles.redaction.files import Redactor
 from strongbox.roles.redaction.rules import Rule, RuleError, load
-from strongbox.roles.tls import external, identities, stores
 from strongbox.roles.tls.bearer import Bearer
 from strongbox.roles.tls.client_bundle import LZ4
-from strongbox.roles.tls.external import ExternalError
-from strongbox.roles.tls.identities import IdentityError
+from strongbox.roles.tls.pki import external_ca, issued_certificates, keystores
+from strongbox.roles.tls.pki.external_ca import ExternalError
+from strongbox.roles.tls.pki.issued_certificates import IdentityError
 from strongbox.roles.volumes import files as volumes_files
 from strongbox.roles.volumes.files import VolumesHost
 from strongbox.services.java_service import Folders, Recorded, UnitGuard
@@ -276,14 +276,14 @@ def name_problem(cluster: Cluster, name: str, certificate: bool = True) -> str:
     )
 
 
-def issuers(file: str) -> external.Chain:
+def issuers(file: str) -> external_ca.Chain:
     """Load the external CA certificates that a listener trusts, for clients or for its OIDC
     provider.
 
     :raises SettingsError: if the file has no CA certificate, or has other certificates.
     """
     try:
-        return external.issuers(file)
+        return external_ca.issuers(file)
     except ExternalError as error:
         raise SettingsError(f"kafka_listeners: {error}") from None
 
@@ -309,7 +309,7 @@ def user_problems(cluster: Cluster) -> list[str]:
     if not names and not cluster.workers:
         return problems
     try:
-        issued = identities.load(cluster.authority_folder)
+        issued = issued_certificates.load(cluster.authority_folder)
     except IdentityError as error:
         return [*problems, str(error)]
     certificate_names = {item.name for item in issued if item.is_application}
@@ -323,9 +323,9 @@ def user_problems(cluster: Cluster) -> list[str]:
     return [*problems, *filter(None, clashes)]
 
 
-def store(node: Node, base: str) -> stores.StorePaths:
+def store(node: Node, base: str) -> keystores.StorePaths:
     """Return the paths of a node's keystore and truststore for a base path."""
-    return stores.paths(base, node.tls.store_type)
+    return keystores.paths(base, node.tls.store_type)
 
 
 def volumes(cluster: Cluster, node: Node) -> VolumesHost:

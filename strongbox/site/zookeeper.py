@@ -7,8 +7,8 @@ from functools import lru_cache
 
 from strongbox.declared.cluster import Cluster, Node
 from strongbox.engine.listener import Listener
-from strongbox.roles.tls import leaf
 from strongbox.roles.tls.certificates import Store
+from strongbox.roles.tls.pki import profiles
 from strongbox.roles.zookeeper import files
 from strongbox.roles.zookeeper.files import Layout, ZookeeperHost
 from strongbox.roles.zookeeper.operations import ZOOKEEPER
@@ -50,5 +50,5 @@ def stores(cluster: Cluster, node: Node) -> Mapping[str, Store]:
             Listener(settings.election_port, "quorum", "zookeeper"),
             Listener(settings.quorum_port, "quorum", "zookeeper", optional=True),  # leader only
         ]
-    spec = leaf.zookeeper_server(cluster.name, common.hostname, common.addresses)
+    spec = profiles.zookeeper_server(cluster.name, common.hostname, common.addresses)
     return {_store(node): Store(spec, tuple(ports), shown_as="zookeeper")}

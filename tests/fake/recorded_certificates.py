@@ -12,14 +12,14 @@ from cryptography.hazmat.primitives.serialization import Encoding, PublicFormat
 from strongbox.declared.cluster import Declared, load
 from strongbox.engine.facts import END
 from strongbox.engine.plan import Kind, PathState
-from strongbox.roles.tls import identities, keys, stores
-from strongbox.roles.tls.authority import Authorities
 from strongbox.roles.tls.certificates import HostCertificates
 from strongbox.roles.tls.host.stores import StoresThere, StoreThere
-from strongbox.roles.tls.identities import Identity
-from strongbox.roles.tls.leaf import AuthorityName, Leaf, client, operator
 from strongbox.roles.tls.operations import MODE
-from strongbox.roles.tls.rotation.members import Fleet
+from strongbox.roles.tls.pki import issued_certificates, keys, keystores
+from strongbox.roles.tls.pki.authority import Authorities
+from strongbox.roles.tls.pki.issued_certificates import Identity
+from strongbox.roles.tls.pki.profiles import AuthorityName, Leaf, client, operator
+from strongbox.roles.tls.rotation.participants import Fleet
 from strongbox.site import fleet
 from tests.answers import answer
 from tests.fake.conftest import Inventory
@@ -51,7 +51,7 @@ class Recorded:
         for name in AuthorityName:
             certificate = made.generations[name][0].certificate
             path = self.authorities.folder / f"{name}-g1.crt"
-            path.write_bytes(stores.pem_truststore([certificate]))
+            path.write_bytes(keystores.pem_truststore([certificate]))
             path.with_suffix(".key.age").write_text("sealed")
         self.fleet = fleet(load(self._declared(), FAKE_KEYS))
         self.hosts = dict(self.fleet.hosts)
@@ -90,7 +90,7 @@ class Recorded:
         spec = (operator if admin else client)(CLUSTER, name)
         issuer = self.authorities.generations[spec.authority][0]
         made = self.keyring.issue(spec, issuer, lasts, NOW - datetime.timedelta(minutes=1))
-        identities.record(
+        issued_certificates.record(
             self.authorities.folder,
             Identity(name, admin, made.certificate, (issuer.certificate,)),
         )
@@ -111,7 +111,7 @@ class Recorded:
                 there[base] = StoreThere()
                 continue
             trusted = self.authorities.generations[of.spec.authority][0].certificate
-            paths = stores.paths(base, stores.StoreType.PEM)
+            paths = keystores.paths(base, keystores.StoreType.PEM)
             files |= dict.fromkeys((paths.keystore, paths.truststore), own)
             public = made.key.public_key().public_bytes(
                 Encoding.PEM, PublicFormat.SubjectPublicKeyInfo
@@ -133,7 +133,7 @@ class Recorded:
 
 
 def _pem(certificate):
-    return stores.pem_truststore([certificate]).decode()
+    return keystores.pem_truststore([certificate]).decode()
 
 
 def _encoded(certificate):

@@ -10,9 +10,9 @@ import pyrage
 import pytest
 
 from strongbox.roles.messages import signing_keys
-from strongbox.roles.tls import manifest, new_authority, stores
-from strongbox.roles.tls.authority import AuthorityMissing, Keyring, Stage
-from strongbox.roles.tls.leaf import AuthorityName
+from strongbox.roles.tls.pki import ca_lifecycle, keystores, manifest
+from strongbox.roles.tls.pki.authority import AuthorityMissing, Keyring, Stage
+from strongbox.roles.tls.pki.profiles import AuthorityName
 from tests.fake.conftest import ended, forked_run
 from tests.unit import ca_directory
 from tests.unit.ca_directory import NOW, PASSPHRASE, WORDS, snapshot
@@ -23,14 +23,14 @@ NAME = AuthorityName.CLUSTER
 DEPLOY = """
 from pyinfra import state
 from strongbox.engine.session import RunOptions
-from strongbox.roles.tls import leaf
+from strongbox.roles.tls.pki import profiles
 from strongbox.roles.tls.certificates import HostCertificates, Store
 from strongbox.roles.tls.deploy import distribute_stores
 from strongbox.roles.tls.settings import TlsSettings
 
 state.strongbox_options = RunOptions(dry={dry})
 settings = TlsSettings.load({{"tls_ca_dir": {ca!r}}})
-stores = {{{base!r}: Store(leaf.broker_internal("payments", "kafka1.test"))}}
+stores = {{{base!r}: Store(profiles.broker_internal("payments", "kafka1.test"))}}
 host = HostCertificates("@local", "payments", "kafka1.test", "java", settings, "root", stores)
 {steps}
 """
@@ -38,7 +38,7 @@ SITE = "distribute_stores(host)"
 # What deploys/rotate_certs.py does with rotate=recover, before the restarts.
 RECOVER = """
 from strongbox.roles.tls.rotation import recovery
-from strongbox.roles.tls.rotation.members import Fleet
+from strongbox.roles.tls.rotation.participants import Fleet
 from strongbox.roles.tls.rotation.settings import RotateSettings
 
 fleet = Fleet({"@local": host}, {}, RotateSettings.load({"rotate": "recover"}), None, None)
@@ -48,7 +48,7 @@ recovery.write_stores(fleet)
 # How deploys/rotate_certs.py begins with rotate=ca.
 ANNOUNCE = """
 from strongbox.roles.tls.rotation import deploy
-from strongbox.roles.tls.rotation.members import Fleet
+from strongbox.roles.tls.rotation.participants import Fleet
 from strongbox.roles.tls.rotation.settings import RotateSettings
 
 settings = RotateSettings.load({"rotate": "ca", "rotate_ca": "cluster,clients"})
@@ -84,7 +84,7 @@ class Host:
         return output
 
     def trusted(self):
-        return stores.read_pem((self.tls / "internal-trust.pem").read_bytes())
+        return keystores.read_pem((self.tls / "internal-trust.pem").read_bytes())
 
 
 @pytest.fixture
@@ -92,7 +92,7 @@ def host(tmp_path, monkeypatch, ready):
     monkeypatch.setattr(pyrage, "passphrase", FastAge)
     (tmp_path / "tls").mkdir()
     return Host(
-        tmp_path, new_authority.create(tmp_path / "ca", CLUSTER, PASSPHRASE, NOW).folder, ready
+        tmp_path, ca_lifecycle.create(tmp_path / "ca", CLUSTER, PASSPHRASE, NOW).folder, ready
     )
 
 
@@ -112,14 +112,14 @@ def test_a_ca_that_is_planted_while_the_run_waits_is_refused(host):
     host.run(0, passphrase=WORDS)
     steps = f"""
 from pathlib import Path
-from strongbox.roles.tls.authority import Stage
+from strongbox.roles.tls.pki.authority import Stage
 from strongbox.roles.tls.facts import look
 from strongbox.roles.tls.operations import key_and_trust_stores
-from strongbox.roles.tls.reading import decided
+from strongbox.roles.tls.store_state import decided
 from tests.unit.ca_directory import plant
 
 def read():  # as deploys/rotate_certs.py, which reads the directory again for each step
-    plant(Path({str(host.ca)!r}), leaf.AuthorityName.CLUSTER, 2, Stage.ANNOUNCED)
+    plant(Path({str(host.ca)!r}), profiles.AuthorityName.CLUSTER, 2, Stage.ANNOUNCED)
     return decided(host, look(host))
 
 key_and_trust_stores(certificates=host, read=read, foreseen=True)
@@ -160,9 +160,9 @@ def test_a_released_directory_is_adopted_once(host):
 
 def test_a_run_signs_the_retirement_that_a_killed_one_left_unsigned(host):
     ca_directory.rotate(host.ca, NAME, Stage.ISSUING)
-    retired = new_authority.advance(ca_directory.load(host.ca).generation(NAME, 1), Stage.RETIRED)
+    retired = ca_lifecycle.advance(ca_directory.load(host.ca).generation(NAME, 1), Stage.RETIRED)
     host.run(0, passphrase=WORDS)
-    new_authority.advance(retired, Stage.ISSUING)
+    ca_lifecycle.advance(retired, Stage.ISSUING)
     for path in host.tls.iterdir():
         path.unlink()
     host.changes_nothing(1, "has no signature for cluster-g1.crt", passphrase=WORDS)
@@ -172,8 +172,8 @@ def test_recovery_adopts_a_released_directory_and_replaces_its_expired_ca(host):
     shutil.rmtree(host.ca)
     then = NOW - datetime.timedelta(days=9)
     with pytest.raises(AuthorityMissing):  # the other CAs follow, and do not expire
-        new_authority.create(host.ca.parent, CLUSTER, PASSPHRASE, then, days=1, names=[NAME])
-    expired = new_authority.create(host.ca.parent, CLUSTER, PASSPHRASE, NOW).generation(NAME, 1)
+        ca_lifecycle.create(host.ca.parent, CLUSTER, PASSPHRASE, then, days=1, names=[NAME])
+    expired = ca_lifecycle.create(host.ca.parent, CLUSTER, PASSPHRASE, NOW).generation(NAME, 1)
     ca_directory.as_released(host.ca)
     (host.tls / "internal-trust.pem").write_bytes(pem(expired.certificate))
     host.run(0, "taking on trust", passphrase=WORDS, steps=RECOVER)
@@ -197,5 +197,5 @@ def test_a_rotation_lists_what_it_carries_over_and_says_when_it_creates_no_ca(ho
 def test_an_expired_successor_does_not_stand_in_for_a_rotation(host):
     host.run(0, passphrase=WORDS)
     long_ago = NOW - datetime.timedelta(days=9)
-    new_authority.announce(ca_directory.load(host.ca), NAME, PASSPHRASE, long_ago, days=1)
+    ca_lifecycle.announce(ca_directory.load(host.ca), NAME, PASSPHRASE, long_ago, days=1)
     host.changes_nothing(1, "has expired: remove it and", passphrase=WORDS, steps=ANNOUNCE)

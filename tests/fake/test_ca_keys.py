@@ -11,14 +11,14 @@ from tests.fake.test_ca_directory import ANNOUNCE, DEPLOY, SITE
 from tests.unit.ca_directory import WORDS, snapshot
 
 INIT = """
-from strongbox.roles.tls import new_authority
+from strongbox.roles.tls.pki import ca_lifecycle
 from strongbox.roles.tls.operations import keyring
-from strongbox.roles.tls.reading import now
+from strongbox.roles.tls.store_state import now
 
-new_authority.create(settings.authority_dir, "payments", keyring(settings), now())
+ca_lifecycle.create(settings.authority_dir, "payments", keyring(settings), now())
 """
 CHECK = """
-from strongbox.roles.tls.key_check import check_ca_keys
+from strongbox.roles.tls.ca_key_check import check_ca_keys
 
 found = check_ca_keys(settings, "payments")
 assert not (found.wrong or found.unclear or found.off), found

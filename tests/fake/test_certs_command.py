@@ -14,10 +14,10 @@ from strongbox.cli.certs import certs
 from strongbox.engine.facts import END
 from strongbox.protocol.kafka_api import Acl
 from strongbox.roles.access.plan import denials
-from strongbox.roles.tls import stores
-from strongbox.roles.tls.identities import IdentityError
-from strongbox.roles.tls.leaf import AuthorityName
-from strongbox.roles.tls.rotation.members import load
+from strongbox.roles.tls.pki import keystores
+from strongbox.roles.tls.pki.issued_certificates import IdentityError
+from strongbox.roles.tls.pki.profiles import AuthorityName
+from strongbox.roles.tls.rotation.participants import load
 from strongbox.roles.tls.rotation.settings import RotateSettings
 from tests.fake.conftest import ended
 from tests.fake.recorded_certificates import Recorded
@@ -54,7 +54,7 @@ def test_other_authorities_than_the_hosts_have(recorded, pyinfra):
     recorded.record()
     other = make_cluster()[0].generations[AuthorityName.CLIENTS][0].certificate
     path = recorded.authorities.folder / "clients-g1.crt"
-    path.write_bytes(stores.pem_truststore([other]))
+    path.write_bytes(keystores.pem_truststore([other]))
     output = ended(pyinfra(recorded.inventory, before=CERTS), 2)
     assert "not in the CA directory" in re.sub(r"\s+", " ", output)
 
@@ -218,7 +218,7 @@ def test_a_user_is_revoked_where_applications_show_no_certificate(recorded, revo
 def test_one_with_a_company_s_certificate_is_revoked(recorded, revoke):
     """Who is on no record, as it was given nothing."""
     file = recorded.folder / "company.pem"
-    file.write_bytes(stores.pem_truststore([make_cluster()[0].known()[0]]))
+    file.write_bytes(keystores.pem_truststore([make_cluster()[0].known()[0]]))
     applications = {"payroll": "CN=payroll,O=Example Bank"}
     listener = {"port": 9095, "issuers": str(file), "applications": applications}
     recorded.inventory.everywhere(kafka_listeners={"COMPANY": listener})

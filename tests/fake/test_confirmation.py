@@ -2,7 +2,7 @@
 
 import pytest
 
-from strongbox.roles.tls.authority import Stage
+from strongbox.roles.tls.pki.authority import Stage
 from tests.fake.conftest import ended
 from tests.fake.test_rotation_steps import Replaced
 from tests.unit.tls_support import CLUSTER
@@ -17,14 +17,14 @@ from pyinfra.api.operation import operation
 from strongbox.operator_io import atomic_write
 from strongbox.engine.operations import stop_run
 from strongbox.engine.session import begin
-from strongbox.roles.tls import authority, new_authority
+from strongbox.roles.tls.pki import authority, ca_lifecycle
 from strongbox.roles.tls.rotation.operations import on_this_machine
 
 folder = Path(os.environ["FOLDER"])
 
 def advance():
     new = authority.load(folder, {cluster!r}).generations["clients"][-1]
-    new_authority.advance(new, authority.Stage.OFFERED)
+    ca_lifecycle.advance(new, authority.Stage.OFFERED)
 
 @operation()
 def late(command):

@@ -15,9 +15,9 @@ import pyrage
 import pytest
 from cryptography.hazmat.primitives.serialization import Encoding, NoEncryption, PrivateFormat
 
-from strongbox.roles.tls import keys, manifest, new_authority, stores
-from strongbox.roles.tls.authority import Keyring
-from strongbox.roles.tls.leaf import AuthorityName
+from strongbox.roles.tls.pki import ca_lifecycle, keys, keystores, manifest
+from strongbox.roles.tls.pki.authority import Keyring
+from strongbox.roles.tls.pki.profiles import AuthorityName
 from tests import signing_ca
 from tests.examples import takes_long
 from tests.fake.conftest import forked_run
@@ -34,18 +34,18 @@ ISSUING = ROOT.subordinate("Bank issuing", NOW - 9 * DAY)
 DEPLOY = """
 from pyinfra import state
 from strongbox.engine.session import RunOptions
-from strongbox.roles.tls import leaf
+from strongbox.roles.tls.pki import profiles
 from strongbox.roles.tls.certificates import HostCertificates, Store
 from strongbox.roles.tls.deploy import distribute_stores, remove_old_stores
 from strongbox.roles.tls.facts import look
 from strongbox.roles.tls.operations import key_and_trust_stores
-from strongbox.roles.tls.reading import decided
+from strongbox.roles.tls.store_state import decided
 from strongbox.roles.tls.settings import TlsSettings
 
 state.strongbox_options = RunOptions(dry={dry})
-spec = leaf.broker_client_listener("payments", {hostname!r}, ["10.0.0.1"], {names!r})
+spec = profiles.broker_client_listener("payments", {hostname!r}, ["10.0.0.1"], {names!r})
 settings = TlsSettings.load({settings!r})
-worker = Store(leaf.client("payments", "connect"), kafka_client=True)
+worker = Store(profiles.client("payments", "connect"), kafka_client=True)
 stores = {{base: worker if base.endswith("/worker") else Store(spec) for base in {bases!r}}}
 host = HostCertificates(
     "@local", "payments", {hostname!r}, {java!r}, settings, "root", stores
@@ -134,7 +134,7 @@ class Host:
 def host(tmp_path, monkeypatch, ready):
     made = Host(tmp_path, "pem", ready)
     monkeypatch.setattr(pyrage, "passphrase", FastAge)
-    authorities = new_authority.create(tmp_path / "ca", "payments", PASSPHRASE, NOW)
+    authorities = ca_lifecycle.create(tmp_path / "ca", "payments", PASSPHRASE, NOW)
     (tmp_path / "passphrase").touch(0o600)
     (tmp_path / "passphrase").write_text(WORDS)
     made.external.mkdir()
@@ -148,8 +148,8 @@ def host(tmp_path, monkeypatch, ready):
 def test_a_worker_has_our_certificate_and_trusts_the_external_root(host):
     host.stores = ("worker",)
     assert (said := host.run()).startswith("0 "), said
-    (own,) = stores.read_pem((host.tls / "worker.pem").read_bytes())
-    ca, root = stores.read_pem((host.tls / "worker-trust.pem").read_bytes())
+    (own,) = keystores.read_pem((host.tls / "worker.pem").read_bytes())
+    ca, root = keystores.read_pem((host.tls / "worker-trust.pem").read_bytes())
     assert (own.issuer, root) == (ca.subject, ROOT.root)
     before = host.files()
     assert host.run().startswith("0 ") and host.files() == before
@@ -183,7 +183,7 @@ def test_round_trip(host):
     assert third.startswith("0 "), third
     store = (host.tls / "client.pem").read_bytes()
     assert keys.spki_sha256(keys.from_pem(store)) == public
-    chain = stores.read_pem(store)
+    chain = keystores.read_pem(store)
     assert keys.spki_sha256(chain[0]) == public
     assert chain[1:] == (ISSUING.certificate,)
     assert not key.exists()
@@ -201,7 +201,7 @@ def test_a_store_with_a_password(host):
     signed = host.run()
     assert signed.startswith("0 "), signed
     password = (host.tls / "client.password").read_text()
-    chain = stores.read_pkcs12((host.tls / "client.p12").read_bytes(), password)
+    chain = keystores.read_pkcs12((host.tls / "client.p12").read_bytes(), password)
     assert (keys.spki_sha256(chain[0]), chain[1:]) == (public, (ISSUING.certificate,))
     assert not (host.tls / "client-new.key").exists()
     assert "nothing changed" in host.run()
@@ -229,7 +229,7 @@ def test_a_signer_signs_in_the_same_run(signs):
     first = signs.run()
     assert first.startswith("0 "), first
     assert "the external CA signed for 30 days, not tls_leaf_days (365): renewal is due" in first
-    chain = stores.read_pem((signs.tls / "client.pem").read_bytes())
+    chain = keystores.read_pem((signs.tls / "client.pem").read_bytes())
     assert chain[1:] == (ISSUING.certificate,)
     assert not (signs.tls / "client-new.key").exists()
     before = signs.files()

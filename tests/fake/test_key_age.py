@@ -14,8 +14,8 @@ from strongbox.roles.connectors.host import secret_files
 from strongbox.roles.evidence.model import Outcome
 from strongbox.roles.messages import signing_keys
 from strongbox.roles.messages.role import Messages
-from strongbox.roles.tls import leaf
-from strongbox.roles.tls.stores import pem_keystore
+from strongbox.roles.tls.pki import profiles
+from strongbox.roles.tls.pki.keystores import pem_keystore
 from strongbox.site import site
 from strongbox.site.evidence import evidence
 from tests.fake.conftest import ended
@@ -76,7 +76,7 @@ def test_a_siem_client_certificate(inventory, tmp_path):
 
     def age(time):
         authorities, keyring = make_cluster(time)
-        spec = leaf.client("payments", "siem")
+        spec = profiles.client("payments", "siem")
         made = keyring.issue(spec, authorities.current(spec.authority, time), 2 * YEAR, time)
         file.write_bytes(pem_keystore(made))
         here = site(load(hosts._declared(), FAKE_KEYS), "@fake/kafka1")

@@ -12,16 +12,16 @@ from pyinfra.api.exceptions import OperationError
 
 from strongbox.engine.session import RunOptions
 from strongbox.engine.settings import SettingsError
-from strongbox.roles.tls import authority, keys, stores
-from strongbox.roles.tls.authority import AuthorityError, Stage
 from strongbox.roles.tls.facts import HostStores, Served
-from strongbox.roles.tls.findings import StoreObservation
-from strongbox.roles.tls.leaf import AuthorityName
-from strongbox.roles.tls.reading import CertificateError
-from strongbox.roles.tls.rotation import deploy, operations, recovery, table
+from strongbox.roles.tls.pki import authority, keys, keystores
+from strongbox.roles.tls.pki.authority import AuthorityError, Stage
+from strongbox.roles.tls.pki.profiles import AuthorityName
+from strongbox.roles.tls.rotation import deploy, operations, plan_table, recovery
 from strongbox.roles.tls.rotation.deploy import advance_authorities, nobody_waits, on_this_machine
 from strongbox.roles.tls.rotation.plan import SIEM, Forecast, Step
 from strongbox.roles.tls.rotation.settings import RotateSettings
+from strongbox.roles.tls.store_diff import StoreObservation
+from strongbox.roles.tls.store_state import CertificateError
 from strongbox.services.systemd import Service
 from tests.fake.recorded_certificates import NOW, Recorded
 from tests.unit.test_kafka_operations import NAMES, Run
@@ -42,7 +42,7 @@ class Replaced(Recorded):
     def succeed(self, stage, name=AuthorityName.CLIENTS):
         made, _ = make_authority(name, 2, now=NOW)
         path = self.authorities.folder / replace(made, stage=stage).path.name
-        path.write_bytes(stores.pem_truststore([made.certificate]))
+        path.write_bytes(keystores.pem_truststore([made.certificate]))
         (self.authorities.folder / f"{name}-g2.key.age").write_text("sealed")
 
     def load(self):
@@ -230,7 +230,7 @@ def test_the_plan_prints_commands_that_can_be_pasted(replaced, capsys):
     forecast = Forecast(dict.fromkeys(Step, frozenset()), {}, 1, (command, SIEM))
     with click.Context(click.Command("pyinfra")) as context:
         context.params["inventory"] = "my inventories/prod.py"
-        table.show({}, replaced.authorities, (), {AuthorityName.CLUSTER: forecast}, "")
+        plan_table.show({}, replaced.authorities, (), {AuthorityName.CLUSTER: forecast}, "")
     said = capsys.readouterr().err
     assert f"\n  {command.replace('INVENTORY', repr('my inventories/prod.py'))}\n" in said
     assert "until the SIEM (audit_siem) trusts the new cluster CA" in said

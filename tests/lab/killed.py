@@ -17,7 +17,7 @@ from typing import Any
 from pyinfra.api.command import StringCommand
 from pyinfra_cli.main import main
 
-from strongbox.roles.tls import new_authority
+from strongbox.roles.tls.pki import ca_lifecycle
 
 
 class Moments:
@@ -41,8 +41,8 @@ if __name__ == "__main__":
     moments = Moments(int(sys.argv[1]))
     file = Path(sys.argv[2])
     StringCommand.execute = moments.after(StringCommand.execute)  # type: ignore[method-assign]
-    new_authority.announce = moments.after(new_authority.announce)
-    new_authority.advance = moments.after(new_authority.advance)
+    ca_lifecycle.announce = moments.after(ca_lifecycle.announce)
+    ca_lifecycle.advance = moments.after(ca_lifecycle.advance)
     atexit.register(lambda: file.write_text(str(moments.count)))
     sys.argv = ["pyinfra", *sys.argv[3:]]
     main()

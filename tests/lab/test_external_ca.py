@@ -12,8 +12,8 @@ from cryptography import x509
 from cryptography.hazmat.primitives import hashes
 from cryptography.hazmat.primitives.serialization import Encoding
 
-from strongbox.roles.tls import identities, keys, leaf, stores
-from strongbox.roles.tls.keys import KeyType
+from strongbox.roles.tls.pki import issued_certificates, keys, keystores, profiles
+from strongbox.roles.tls.pki.keys import KeyType
 from tests import signing_ca
 from tests.examples import takes_long
 from tests.lab.conftest import INVENTORY, Cluster, changed, nothing_lost, said
@@ -28,7 +28,7 @@ ISSUING = ROOT.subordinate("Bank issuing", NOW - 9 * DAY)
 
 def renew_applications(cluster: Cluster, elsewhere: Path) -> None:
     """Everybody on record gets a new bundle; the lab's own stays where it is."""
-    for item in identities.load(cluster.lab.authority_dir / "lab"):
+    for item in issued_certificates.load(cluster.lab.authority_dir / "lab"):
         if not item.operator:
             out = cluster.lab.clients if item.name == "demo" else elsewhere
             renewed = cluster.python("-m", "strongbox", "client", "-i", INVENTORY, item.name,
@@ -57,7 +57,7 @@ def shown(cluster: Cluster, broker: str) -> tuple[x509.Certificate, ...]:
     """The chain that the CLIENT listener shows."""
     answer = cluster.within("openssl", "s_client", "-connect", f"{cluster.address(broker)}:9094",
                             "-servername", f"{broker}.lab.test", "-showcerts")  # fmt: skip
-    return stores.read_pem(answer.stdout.encode())
+    return keystores.read_pem(answer.stdout.encode())
 
 
 @takes_long
@@ -105,7 +105,7 @@ def refuses_who_is_signed_outside(cluster: Cluster, folder: Path) -> None:
     """The listener shows that authority's certificates and trusts none of them, whatever name it
     gives; with the lab's own identity the same attempt succeeds."""
     key = keys.generate(KeyType.EC_P256)
-    subject = leaf.client("lab", "demo").subject
+    subject = profiles.client("lab", "demo").subject
     names = x509.SubjectAlternativeName([x509.DNSName("demo")])
     asked = x509.CertificateSigningRequestBuilder().subject_name(subject)
     request = asked.add_extension(names, False).sign(key, hashes.SHA256())

@@ -10,8 +10,8 @@ from pathlib import Path
 
 import pytest
 
-from strongbox.roles.tls import new_authority
-from strongbox.roles.tls.passphrase import Passphrase
+from strongbox.roles.tls.pki import ca_lifecycle
+from strongbox.roles.tls.pki.passphrase import Passphrase
 from tests.examples import takes_long
 from tests.lab.conftest import PROJECT, SITE, WAYS, Cluster, Running, said, serves
 from tests.speed import until
@@ -58,7 +58,7 @@ def test_a_wrong_passphrase_changes_nothing(cluster: Cluster, tmp_path: Path) ->
 @takes_long
 def test_other_authorities_are_refused(cluster: Cluster, tmp_path: Path) -> None:
     """Made anew for the same cluster, where the real ones were not at hand."""
-    new_authority.create(
+    ca_lifecycle.create(
         tmp_path,
         "lab",
         Passphrase("CANARY-of-new-authorities"),
@@ -130,7 +130,7 @@ def test_a_lock_that_is_lost_stops_the_run(cluster: Cluster) -> None:
 @takes_long
 def test_expired_authorities_are_named(cluster: Cluster, tmp_path: Path) -> None:
     long_ago = datetime.datetime.now(datetime.UTC) - datetime.timedelta(days=40)
-    new_authority.create(
+    ca_lifecycle.create(
         tmp_path, "lab", Passphrase("CANARY-of-an-old-authority"), long_ago, days=30
     )
     output = said(cluster.pyinfra("-y", "--data", f"tls_authority_dir={tmp_path}"))

@@ -9,10 +9,10 @@ from contextlib import suppress
 import pyrage
 import pytest
 
-from strongbox.roles.tls import authority, leaf, new_authority, stores
-from strongbox.roles.tls.authority import Keyring
-from strongbox.roles.tls.leaf import AuthorityName
-from strongbox.roles.tls.passphrase import Passphrase
+from strongbox.roles.tls.pki import authority, ca_lifecycle, keystores, profiles
+from strongbox.roles.tls.pki.authority import Keyring
+from strongbox.roles.tls.pki.passphrase import Passphrase
+from strongbox.roles.tls.pki.profiles import AuthorityName
 from tests.cbom import validated
 from tests.examples import takes_long
 from tests.lab.conftest import INVENTORY, Cluster, lab_beside, provisioned, said
@@ -39,10 +39,10 @@ def aged(ready):
         patch.setattr(pyrage, "passphrase", FastAge)
         folder = made.lab.authority_dir
         with suppress(authority.AuthorityMissing):  # the other CAs, which the next call adds
-            new_authority.create(
+            ca_lifecycle.create(
                 folder, "lab", passphrase(made), THEN, names=[AuthorityName.CLIENTS]
             )
-        new_authority.create(folder, "lab", passphrase(made), datetime.datetime.now(datetime.UTC))
+        ca_lifecycle.create(folder, "lab", passphrase(made), datetime.datetime.now(datetime.UTC))
     yield from provisioned(made.lab, ready, *HOSTS)
 
 
@@ -98,9 +98,11 @@ def command_in(finding):
 
 def test_a_ca_and_a_host_certificate_are_rotated_by_the_printed_commands(aged):
     ca = authority.load(aged.lab.authority_dir, "lab").generations[AuthorityName.CLIENTS][-1]
-    spec = leaf.broker_client_listener("lab", "kafka1.lab.test", [aged.address("kafka1")])
-    old = leaf.issue(spec, ca.certificate, Keyring(lambda: passphrase(aged)).key(ca), YEAR, THEN)
-    _write(aged, "kafka1", "/srv/strongbox/kafka/tls/client.pem", stores.pem_keystore(old))
+    spec = profiles.broker_client_listener("lab", "kafka1.lab.test", [aged.address("kafka1")])
+    old = profiles.issue(
+        spec, ca.certificate, Keyring(lambda: passphrase(aged)).key(ca), YEAR, THEN
+    )
+    _write(aged, "kafka1", "/srv/strongbox/kafka/tls/client.pem", keystores.pem_keystore(old))
     pids = aged.pids()
 
     of_ca, of_host = old_keys(aged)

@@ -12,10 +12,10 @@ from typing import Any
 import pytest
 
 from lab.state import PROJECT
-from strongbox.roles.tls import authority, leaf, passphrase
-from strongbox.roles.tls.authority import Keyring
-from strongbox.roles.tls.keys import to_pem
-from strongbox.roles.tls.passphrase import PassphraseSource
+from strongbox.roles.tls.pki import authority, passphrase, profiles
+from strongbox.roles.tls.pki.authority import Keyring
+from strongbox.roles.tls.pki.keys import to_pem
+from strongbox.roles.tls.pki.passphrase import PassphraseSource
 from tests.examples import takes_long
 from tests.lab.conftest import Cluster
 
@@ -36,13 +36,13 @@ def identities(cluster: Cluster, tmp_path_factory: pytest.TempPathFactory) -> di
     now = datetime.datetime.now(datetime.UTC)
     peer = ("peer.lab.test", ["10.77.0.101"])
     specs = {
-        "zookeeper": leaf.zookeeper_server("lab", *peer),
-        "zookeeper-client": leaf.broker_zookeeper_client("lab"),
-        "cluster": leaf.broker_internal("lab", *peer),
-        "operator": leaf.operator("lab", "admin"),
-        "clients": leaf.client("lab", "demo"),
+        "zookeeper": profiles.zookeeper_server("lab", *peer),
+        "zookeeper-client": profiles.broker_zookeeper_client("lab"),
+        "cluster": profiles.broker_internal("lab", *peer),
+        "operator": profiles.operator("lab", "admin"),
+        "clients": profiles.client("lab", "demo"),
         # A client that calls itself what the brokers are called must not become one.
-        "impostor": leaf.client("lab", "broker"),
+        "impostor": profiles.client("lab", "broker"),
     }
     made = {}
     for name, spec in specs.items():
@@ -50,7 +50,7 @@ def identities(cluster: Cluster, tmp_path_factory: pytest.TempPathFactory) -> di
         for suffix, when, days in (("", now, 1.0), ("-expired", now, 1 / 86400 / 1000)):
             if suffix:
                 # Issued with the authority's real key, a day that ended before now.
-                item = leaf.issue(
+                item = profiles.issue(
                     spec, issuer.certificate, keyring.key(issuer),
                     datetime.timedelta(seconds=1), when,
                 )  # fmt: skip
@@ -62,7 +62,7 @@ def identities(cluster: Cluster, tmp_path_factory: pytest.TempPathFactory) -> di
             made[f"{name}{suffix}"] = str(path)
     for name in ("cluster", "zookeeper", "clients"):
         ca = folder / f"{name}-ca.pem"
-        ca.write_bytes(_pem(authorities.current(leaf.AuthorityName(name), now).certificate))
+        ca.write_bytes(_pem(authorities.current(profiles.AuthorityName(name), now).certificate))
         made[f"ca-{name}"] = str(ca)
     return made
 
@@ -96,7 +96,7 @@ def probe(cluster: Cluster, attempts: list[dict[str, Any]], source: str) -> list
 
 
 def attempt(cluster: Cluster, host: str, port: int, **how: Any) -> dict[str, Any]:
-    name = leaf.EXPORTER_NAME if port == 9100 else f"{host}.lab.test"
+    name = profiles.EXPORTER_NAME if port == 9100 else f"{host}.lab.test"
     return {
         "address": cluster.address(host), "port": port, "name": name,
         "protocol": PROTOCOLS[port],

@@ -10,11 +10,11 @@ from pathlib import Path
 
 import pytest
 
-from strongbox.roles.tls import authority, leaf, new_authority, stores
-from strongbox.roles.tls.authority import Keyring
-from strongbox.roles.tls.keys import PrivateKey
-from strongbox.roles.tls.leaf import AuthorityName, Leaf
-from strongbox.roles.tls.passphrase import Passphrase
+from strongbox.roles.tls.pki import authority, ca_lifecycle, keystores, profiles
+from strongbox.roles.tls.pki.authority import Keyring
+from strongbox.roles.tls.pki.keys import PrivateKey
+from strongbox.roles.tls.pki.passphrase import Passphrase
+from strongbox.roles.tls.pki.profiles import AuthorityName, Leaf
 from tests.examples import takes_long
 from tests.lab import handshakes
 from tests.lab.conftest import INVENTORY, Cluster, changed, nothing_lost, said, serves
@@ -253,32 +253,34 @@ def test_an_expired_cluster_is_brought_back(cluster: Cluster, what: str) -> None
     ring = Keyring(lambda: passphrase)
     for name in AuthorityName:
         current = loaded.current(name, now)
-        begun = new_authority.self_signed(
+        begun = ca_lifecycle.self_signed(
             "lab", name, current.generation, ring.key(current),
             30 if what == "authorities" else 3650, then,
         )  # fmt: skip
-        current.path.write_bytes(stores.pem_truststore([begun]))
+        current.path.write_bytes(keystores.pem_truststore([begun]))
         issuers[name] = current, ring.key(current)
     loaded = authority.load(cluster.lab.authority_dir, "lab")
     month = datetime.timedelta(days=30)
     for host in cluster.hosts:
         name, address = f"{host}.lab.test", cluster.address(host)
         if host in cluster.zookeepers:
-            specs = {"zookeeper/tls/server": leaf.zookeeper_server("lab", name, [address])}
+            specs = {"zookeeper/tls/server": profiles.zookeeper_server("lab", name, [address])}
         else:
             specs = {
-                "kafka/tls/internal": leaf.broker_internal("lab", name, [address]),
-                "kafka/tls/client": leaf.broker_client_listener("lab", name, [address]),
-                "kafka/tls/zookeeper": leaf.broker_zookeeper_client("lab"),
+                "kafka/tls/internal": profiles.broker_internal("lab", name, [address]),
+                "kafka/tls/client": profiles.broker_client_listener("lab", name, [address]),
+                "kafka/tls/zookeeper": profiles.broker_zookeeper_client("lab"),
             }
         exporter = f"{cluster.service(host)}/exporter/exporter"
-        specs[exporter] = leaf.exporter("lab", name, [address])
+        specs[exporter] = profiles.exporter("lab", name, [address])
         for store, spec in specs.items():
             item = loaded.generations[spec.authority][-1]
-            made: Leaf = leaf.issue(spec, item.certificate, issuers[spec.authority][1], month, then)
+            made: Leaf = profiles.issue(
+                spec, item.certificate, issuers[spec.authority][1], month, then
+            )
             base = f"/srv/strongbox/{store}"
-            _write(cluster, host, f"{base}.pem", stores.pem_keystore(made))
-            _write(cluster, host, f"{base}-trust.pem", stores.pem_truststore([item.certificate]))
+            _write(cluster, host, f"{base}.pem", keystores.pem_keystore(made))
+            _write(cluster, host, f"{base}-trust.pem", keystores.pem_truststore([item.certificate]))
     for host in cluster.hosts:
         cluster.ssh(host, "systemctl restart --no-block kafka zookeeper 2>/dev/null; :")
     result = cluster.pyinfra("-y", "--data", "rotate=recover", deploy=ROTATE)

@@ -73,10 +73,10 @@ from strongbox.roles.metrics import monitoring_config
 from strongbox.roles.redaction.files import Redactor
 from strongbox.roles.redaction.rules import load, marked
 from strongbox.roles.redaction.settings import RedactionSettings
-from strongbox.roles.tls import client_bundle, keys, leaf
-from strongbox.roles.tls.keys import KeyType
-from strongbox.roles.tls.leaf import AuthorityName
-from strongbox.roles.tls.stores import (
+from strongbox.roles.tls import client_bundle
+from strongbox.roles.tls.pki import keys, profiles
+from strongbox.roles.tls.pki.keys import KeyType
+from strongbox.roles.tls.pki.keystores import (
     StorePaths,
     StoreType,
     new_password,
@@ -87,6 +87,7 @@ from strongbox.roles.tls.stores import (
     pkcs12_truststore,
     read_pem,
 )
+from strongbox.roles.tls.pki.profiles import AuthorityName
 from strongbox.services.java_service import Recorded, stores_digest_command
 from strongbox.services.kafka_node import CONTROLLER, Quorum
 from strongbox.services.log4j import RedactedLog
@@ -197,7 +198,9 @@ def ours(libs: Path) -> Ours:
     return Ours(release, log, found[1].replace("/opt", folder), found[2].split())
 
 
-def stored(base: str, spec: leaf.LeafSpec, of: Any, kind: StoreType = StoreType.PEM) -> StorePaths:
+def stored(
+    base: str, spec: profiles.LeafSpec, of: Any, kind: StoreType = StoreType.PEM
+) -> StorePaths:
     authorities, keyring = of
     now = datetime.datetime.now(datetime.UTC)
     found = paths(base, kind)
@@ -208,7 +211,7 @@ def stored(base: str, spec: leaf.LeafSpec, of: Any, kind: StoreType = StoreType.
     return found
 
 
-def write_key(store: StorePaths, made: leaf.Leaf) -> None:
+def write_key(store: StorePaths, made: profiles.Leaf) -> None:
     password = Path(store.password).read_text() if store.password else ""
     content = pkcs12_keystore(made, password) if password else pem_keystore(made)
     Path(store.keystore).write_bytes(content)
@@ -331,7 +334,7 @@ def _with_controller(java: Java, of: Any, brokers: Sequence[BrokerHost]) -> Brok
     first = brokers[0]
     tls = first.layout.tls
     Path(tls).mkdir(parents=True, exist_ok=True)
-    shown = stored(f"{tls}/{STORE}", leaf.controller(CLUSTER, NAME), of)
+    shown = stored(f"{tls}/{STORE}", profiles.controller(CLUSTER, NAME), of)
     servers, listeners = [f"{NAME}:{port}"], {CONTROLLER: port}
     controller = ControllerHost(
         settings=ControllerSettings.load(
@@ -370,17 +373,17 @@ def _with_controller(java: Java, of: Any, brokers: Sequence[BrokerHost]) -> Brok
 
 
 def all_stores(folder: Path, of: Any, kind: StoreType) -> Stores:
-    def made(name: str, spec: leaf.LeafSpec) -> StorePaths:
+    def made(name: str, spec: profiles.LeafSpec) -> StorePaths:
         return stored(f"{Layout(str(folder)).tls}/{name}", spec, of, kind)
 
-    entrance = leaf.broker_client_listener(CLUSTER, NAME)
+    entrance = profiles.broker_client_listener(CLUSTER, NAME)
     added = {
         "PARTNERS": made("partners", entrance),
-        "STRICT": made("strict", leaf.broker_client_listener(CLUSTER, NAME, logs_in=True)),
+        "STRICT": made("strict", profiles.broker_client_listener(CLUSTER, NAME, logs_in=True)),
         "COMPANY": made("company", entrance),
     }
     write_trust(added["COMPANY"], [COMPANY.certificate])
-    internal = made("internal", leaf.broker_internal(CLUSTER, NAME))
+    internal = made("internal", profiles.broker_internal(CLUSTER, NAME))
     return Stores(internal, made("client", entrance), added=added)
 
 
@@ -481,7 +484,7 @@ def test_a_user_named_like_a_super_user_is_refused(broker: Running, tmp_path: Pa
 
 @pytest.mark.parametrize("name", ["PARTNERS", "STRICT"])
 def test_a_new_certificate_is_taken_over_without_a_restart(broker: Running, name: str) -> None:
-    spec = leaf.broker_client_listener(CLUSTER, NAME, logs_in=name == "STRICT")
+    spec = profiles.broker_client_listener(CLUSTER, NAME, logs_in=name == "STRICT")
     base = broker.node.stores.added[name].keystore.removesuffix(".pem")
     new = read_pem(Path(stored(base, spec, broker.authorities).keystore).read_bytes())[0]
     assert not broker.uses_stores()
@@ -513,7 +516,7 @@ def test_settings_that_are_only_tried_change_no_store(broker: Running, tmp_path:
 
     assert refused("shop", "CLIENT", AlterConfigOpType.SET, False)
     assert not refused("admin", "INTERNAL", AlterConfigOpType.SET, True)
-    spec = leaf.broker_client_listener(CLUSTER, NAME)
+    spec = profiles.broker_client_listener(CLUSTER, NAME)
     stored(str(kept.with_suffix("")), spec, broker.authorities)
     until(lambda: state.read_text() != before, "a look at the stores")
     new = read_pem(kept.read_bytes())[0]
@@ -531,7 +534,7 @@ _MARK = b"-----BEGIN CERT"
 
 def _stranger() -> bytes:
     """Of an authority that no broker trusts."""
-    now, spec = datetime.datetime.now(datetime.UTC), leaf.broker_internal(CLUSTER, NAME)
+    now, spec = datetime.datetime.now(datetime.UTC), profiles.broker_internal(CLUSTER, NAME)
     authorities, keyring = make_cluster(now)
     issuer = authorities.current(spec.authority, now)
     return pem_keystore(keyring.issue(spec, issuer, YEAR, now))
@@ -551,7 +554,10 @@ def _stranger() -> bytes:
 def test_stores_that_cannot_be_used_are_not(
     broker: Running, tmp_path: Path, monkeypatch: pytest.MonkeyPatch, damage: Any, why: str
 ) -> None:
-    keystore, spec = Path(broker.node.stores.internal.keystore), leaf.broker_internal(CLUSTER, NAME)
+    keystore, spec = (
+        Path(broker.node.stores.internal.keystore),
+        profiles.broker_internal(CLUSTER, NAME),
+    )
     before, port = keystore.read_bytes(), broker.node.settings.internal_port
     new = Path(stored(str(tmp_path / "new"), spec, broker.authorities).keystore).read_bytes()
     keystore.write_bytes(damage(new, before))
@@ -631,11 +637,11 @@ def test_a_company_signs_for_listed_applications_on_its_listener_alone(
         "unlisted": signed(tmp_path, name("CN=reports,OU=apps,O=Example Bank")),
         "expired": signed(tmp_path, name(BILLING), start=START - 3 * DAY),
         "of another authority": signed(tmp_path, name(BILLING), by=other),
-        "an operator": signed(tmp_path, leaf.operator(CLUSTER, "admin").subject),
+        "an operator": signed(tmp_path, profiles.operator(CLUSTER, "admin").subject),
         "an operator's name": signed(tmp_path, name("CN=admin@operators")),
-        "a broker": signed(tmp_path, leaf.broker_internal(CLUSTER, NAME).subject),
+        "a broker": signed(tmp_path, profiles.broker_internal(CLUSTER, NAME).subject),
         "a broker's name": signed(tmp_path, name("CN=broker@cluster")),
-        "an application of ours": signed(tmp_path, leaf.client(CLUSTER, "orders").subject),
+        "an application of ours": signed(tmp_path, profiles.client(CLUSTER, "orders").subject),
         "in other letters": signed(tmp_path, name(BILLING.replace("billing", "Billing"))),
         "in one value": signed(tmp_path, name(BILLING.replace(",", "\\,"))),
     }
@@ -646,7 +652,7 @@ def test_a_company_signs_for_listed_applications_on_its_listener_alone(
     }
     assert not any(said.values()), said
     # Nor does our own authority sign for that listener.
-    own = stored(str(tmp_path / "own"), leaf.client(CLUSTER, "billing"), broker.authorities)
+    own = stored(str(tmp_path / "own"), profiles.client(CLUSTER, "billing"), broker.authorities)
     assert let_in(broker, ports["CLIENT"], Path(own.keystore))
     assert not let_in(broker, company, Path(own.keystore))
 
@@ -743,7 +749,7 @@ def who_is(ours: Ours, tmp_path_factory: pytest.TempPathFactory) -> Iterator[Any
 
         def tell(lines: bytes, subject: x509.Name, by: Signer = COMPANY) -> str:
             path.write_bytes(lines)
-            made = leaf.certificate(subject, key, START, START + 2 * DAY, ())
+            made = profiles.certificate(subject, key, START, START + 2 * DAY, ())
             made = made.issuer_name(by.certificate.subject)
             shown = made.sign(by.key, hashes.SHA256()).public_bytes(Encoding.DER)
             assert java.stdin and java.stdout
@@ -967,7 +973,7 @@ def test_only_a_brokers_certificate_passes_as_one(
     broker: Running, tmp_path: Path, kind: str
 ) -> None:
     """As a client of the INTERNAL listener, with the broker's CA and host name."""
-    store = stored(str(tmp_path / kind), getattr(leaf, kind)(CLUSTER, NAME), broker.authorities)
+    store = stored(str(tmp_path / kind), getattr(profiles, kind)(CLUSTER, NAME), broker.authorities)
     port = broker.node.settings.internal_port
     try:
         with conversation(NAME, port, context(store.keystore, ""), HANGS_S) as talk:
@@ -1333,7 +1339,7 @@ class Listener {
 @takes_long
 def test_new_stores_are_used_once_nothing_stands_in_the_way(ours: Ours, tmp_path: Path) -> None:
     """As a clock that is behind; and a password that was lost is no hindrance."""
-    now, spec = datetime.datetime.now(datetime.UTC), leaf.broker_internal(CLUSTER, NAME)
+    now, spec = datetime.datetime.now(datetime.UTC), profiles.broker_internal(CLUSTER, NAME)
     authorities, keyring = make_cluster(now)
     issuer = authorities.current(spec.authority, now)
     store = paths(str(tmp_path / "internal"), StoreType.PKCS12)
@@ -1357,7 +1363,7 @@ def test_new_stores_are_used_once_nothing_stands_in_the_way(ours: Ours, tmp_path
         java.start(str(program), str(declared))
         _everybody_uses_what_is_there(tmp_path)
         soon = datetime.timedelta(seconds=2)
-        write(datetime.datetime.now(datetime.UTC) + leaf.CLOCK_SKEW + soon)
+        write(datetime.datetime.now(datetime.UTC) + profiles.CLOCK_SKEW + soon)
         _everybody_uses_what_is_there(tmp_path)
 
 
@@ -1392,19 +1398,19 @@ def test_the_cluster_s_authority_is_replaced_while_all_are_connected(broker: Run
     folder, port = broker.log.parent, broker.node.settings.internal_port
     now = datetime.datetime.now(datetime.UTC)
     specs = {
-        node.stores.internal: leaf.broker_internal(CLUSTER, NAME)
+        node.stores.internal: profiles.broker_internal(CLUSTER, NAME)
         for node in (broker.first, broker.node)
     }
     if broker.node.quorum:
         (tls,) = folder.glob("*/*/tls/controller.pem")
-        specs[paths(str(tls.with_suffix("")), StoreType.PEM)] = leaf.controller(CLUSTER, NAME)
+        specs[paths(str(tls.with_suffix("")), StoreType.PEM)] = profiles.controller(CLUSTER, NAME)
     old, new = (
         (made.current(AuthorityName.CLUSTER, now), keyring)
         for made, keyring in (broker.authorities, make_cluster(now))
     )
     operator = folder / "operator.pem"
     operator.write_bytes(
-        pem_keystore(old[1].issue(leaf.operator(CLUSTER, "admin"), old[0], YEAR, now))
+        pem_keystore(old[1].issue(profiles.operator(CLUSTER, "admin"), old[0], YEAR, now))
     )
 
     def rotate(source: Any, target: Any, before_each_step: Any = lambda: None) -> None:

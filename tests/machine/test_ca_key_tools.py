@@ -26,15 +26,15 @@ RELEASE = "87263551"
 AS_RELEASED = """
 import datetime, sys
 from strongbox.operator_io.errors import OperatorError
-from strongbox.roles.tls import authority, new_authority
-from strongbox.roles.tls.passphrase import Passphrase
+from strongbox.roles.tls.pki import authority, ca_lifecycle
+from strongbox.roles.tls.pki.passphrase import Passphrase
 
 assert authority.__file__.startswith(sys.argv[1])
 now, secret = datetime.datetime.now(datetime.UTC), Passphrase(sys.argv[3])
 names = [authority.AuthorityName.CLUSTER, authority.AuthorityName.CLIENTS]
 for work in (
     lambda: authority.load(sys.argv[2], "payments"),
-    lambda: new_authority.create(sys.argv[2], "payments", secret, now, names=names),
+    lambda: ca_lifecycle.create(sys.argv[2], "payments", secret, now, names=names),
 ):
     try:
         work()

@@ -4,7 +4,7 @@ import datetime
 
 import pytest
 
-from strongbox.roles.tls import leaf
+from strongbox.roles.tls.pki import profiles
 from strongbox.services.host import key_exchange
 from tests.machine.test_access import CLUSTER, NAME, Java, libs, make_cluster, ours, stored
 from tests.speed import HANGS_S, JAVA
@@ -32,7 +32,7 @@ def configure(ours, folder, factory):
     if key_exchange.clients(JAVA[0]).java:
         pytest.skip("needs a Java without hybrid key exchange")
     authorities = make_cluster(datetime.datetime.now(datetime.UTC))
-    store = stored(str(folder / "internal"), leaf.broker_internal(CLUSTER, NAME), authorities)
+    store = stored(str(folder / "internal"), profiles.broker_internal(CLUSTER, NAME), authorities)
     (folder / "Configure.java").write_text(_CONFIGURE)
     with Java(folder, ours) as java:
         java.start("Configure.java", f"strongbox.{factory}", store.keystore, store.truststore)

@@ -14,9 +14,10 @@ import pytest
 from strongbox.roles.custody.key_backups import Records
 from strongbox.roles.custody.protocol import KeyContext
 from strongbox.roles.custody.settings import CustodySettings
-from strongbox.roles.tls import authority, client_bundle, identities, passphrase, stores
-from strongbox.roles.tls.authority import Keyring
-from strongbox.roles.tls.passphrase import PassphraseSource
+from strongbox.roles.tls import client_bundle
+from strongbox.roles.tls.pki import authority, issued_certificates, keystores, passphrase
+from strongbox.roles.tls.pki.authority import Keyring
+from strongbox.roles.tls.pki.passphrase import PassphraseSource
 from strongbox.roles.volumes import token
 
 RELEASED = Path(__file__).parents[1] / "data/released"
@@ -40,8 +41,10 @@ def test_authorities_and_a_client_s_identity(released: Path) -> None:
     keyring = Keyring(
         lambda: passphrase.read(PassphraseSource(file=str(released / "ca-passphrase")))
     )
-    (before,) = stores.read_pem((released / "clients/demo/keystore.pem").read_bytes())[:1]
-    known = {item.principal: item.certificate for item in identities.load(authorities.folder)}
+    (before,) = keystores.read_pem((released / "clients/demo/keystore.pem").read_bytes())[:1]
+    known = {
+        item.principal: item.certificate for item in issued_certificates.load(authorities.folder)
+    }
     assert known.keys() == {"admin@operators", "demo"}
     assert known["demo"] == before
     issuer = client_bundle.Issuer(

@@ -30,7 +30,8 @@ from strongbox.protocol.kafka_api import FrameError
 from strongbox.roles.kafka.files import properties
 from strongbox.roles.kafka.layout import BrokerHost, Layout, Stores
 from strongbox.roles.kafka.releases import Release
-from strongbox.roles.tls import client_bundle, leaf
+from strongbox.roles.tls import client_bundle
+from strongbox.roles.tls.pki import profiles
 from strongbox.roles.tls.tokens import log_in_with
 from strongbox.site import bearer
 from tests.examples import takes_long
@@ -145,7 +146,7 @@ def started(
     of = make_cluster(datetime.datetime.now(datetime.UTC))
     tls = Layout(str(folder)).tls
     Path(tls).mkdir(parents=True)
-    store = stored(f"{tls}/staff", leaf.broker_client_listener(CLUSTER, NAME), of)
+    store = stored(f"{tls}/staff", profiles.broker_client_listener(CLUSTER, NAME), of)
     common = CommonSettings(cluster=CLUSTER, hostname=NAME)
     node = replace(
         host(

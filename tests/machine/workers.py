@@ -21,8 +21,8 @@ from strongbox.roles.connect.rest_access import Operators
 from strongbox.roles.redaction.files import Redactor
 from strongbox.roles.redaction.rules import load
 from strongbox.roles.redaction.settings import RedactionSettings
-from strongbox.roles.tls import leaf, stores
-from strongbox.roles.tls.leaf import LeafSpec
+from strongbox.roles.tls.pki import keystores, profiles
+from strongbox.roles.tls.pki.profiles import LeafSpec
 from tests.machine.conftest import free_ports
 from tests.machine.software import compiled
 from tests.speed import JAVA, until
@@ -32,18 +32,18 @@ HOST = "localhost"
 DATA = Path(__file__).parents[1] / "data"
 NUMBERS = "strongbox.lab.Numbers"
 SHOWN = {
-    "operator": leaf.operator(CLUSTER, "ann"),
-    "viewer": leaf.operator(CLUSTER, "monitor"),
-    "unlisted": leaf.operator(CLUSTER, "bob"),
-    "application": leaf.client(CLUSTER, "billing"),
-    "prometheus": leaf.prometheus(CLUSTER),
-    "worker": leaf.worker(CLUSTER, "connect2.test", ()),
+    "operator": profiles.operator(CLUSTER, "ann"),
+    "viewer": profiles.operator(CLUSTER, "monitor"),
+    "unlisted": profiles.operator(CLUSTER, "bob"),
+    "application": profiles.client(CLUSTER, "billing"),
+    "prometheus": profiles.prometheus(CLUSTER),
+    "worker": profiles.worker(CLUSTER, "connect2.test", ()),
 }
 OPERATORS = Operators(["ann@operators"], ["monitor@operators"])
 
 
 def of_worker() -> LeafSpec:
-    return replace(leaf.controller(CLUSTER, HOST), unit="workers")
+    return replace(profiles.controller(CLUSTER, HOST), unit="workers")
 
 
 @dataclass(frozen=True)
@@ -77,7 +77,7 @@ class Worker:
         lines = [line for file in files for line in file.read_text().split("\n")[:-1]]
         return [event for event in map(json.loads, lines) if "api" in event]
 
-    def identity(self, spec: LeafSpec) -> leaf.Leaf:
+    def identity(self, spec: LeafSpec) -> profiles.Leaf:
         authorities, keyring = self.authorities
         now = datetime.datetime.now(datetime.UTC)
         return keyring.issue(spec, authorities.current(spec.authority, now), YEAR, now)
@@ -86,14 +86,14 @@ class Worker:
         """Writes a new certificate for the REST port, as a run does."""
         password = self.tls / "rest.password"
         if not password.exists():
-            password.write_text(stores.new_password())
+            password.write_text(keystores.new_password())
         authorities, _ = self.authorities
         now = datetime.datetime.now(datetime.UTC)
-        trusted = authorities.trusted(leaf.AuthorityName.CLUSTER, now)
+        trusted = authorities.trusted(profiles.AuthorityName.CLUSTER, now)
         secret = password.read_text()
         written = {
-            "rest-trust.p12": stores.pkcs12_truststore(trusted, secret),
-            "rest.p12": stores.pkcs12_keystore(self.identity(of_worker()), secret),
+            "rest-trust.p12": keystores.pkcs12_truststore(trusted, secret),
+            "rest.p12": keystores.pkcs12_keystore(self.identity(of_worker()), secret),
         }
         for name, content in written.items():
             (self.tls / "new").write_bytes(content)
@@ -102,13 +102,13 @@ class Worker:
     def context(self, who: str) -> ssl.SSLContext:
         """:param who: one of `SHOWN`, or nobody."""
         trusted = self.authorities[0].trusted(
-            leaf.AuthorityName.CLUSTER, datetime.datetime.now(datetime.UTC)
+            profiles.AuthorityName.CLUSTER, datetime.datetime.now(datetime.UTC)
         )
-        made = ssl.create_default_context(cadata=stores.pem_truststore(trusted).decode())
+        made = ssl.create_default_context(cadata=keystores.pem_truststore(trusted).decode())
         if who in SHOWN:
             file = self.folder / f"{who}.pem"
             if not file.exists():
-                file.write_bytes(stores.pem_keystore(self.identity(SHOWN[who])))
+                file.write_bytes(keystores.pem_keystore(self.identity(SHOWN[who])))
             made.load_cert_chain(file)
         return made
 
@@ -154,7 +154,7 @@ class Worker:
     def shown(self) -> int:
         """Serial number of what the REST port shows."""
         shown = ssl.get_server_certificate((HOST, self.port))
-        return stores.read_pem(shown.encode())[0].serial_number
+        return keystores.read_pem(shown.encode())[0].serial_number
 
 
 def sources(libs: Path, folder: Path) -> None:

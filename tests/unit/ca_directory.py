@@ -3,9 +3,9 @@
 import datetime
 from dataclasses import replace
 
-from strongbox.roles.tls import authority, keys, new_authority
-from strongbox.roles.tls.authority import Stage
-from strongbox.roles.tls.passphrase import Passphrase
+from strongbox.roles.tls.pki import authority, ca_lifecycle, keys
+from strongbox.roles.tls.pki.authority import Stage
+from strongbox.roles.tls.pki.passphrase import Passphrase
 
 from .tls_support import CLUSTER, FastAge, make_authority, pem
 
@@ -43,7 +43,7 @@ def plant(folder, name, generation, stage=Stage.ISSUING):
 
 def rotate(folder, name, stage):
     """Create a successor as a rotation does, and take it to that stage."""
-    return new_authority.advance(new_authority.announce(load(folder), name, PASSPHRASE, NOW), stage)
+    return ca_lifecycle.advance(ca_lifecycle.announce(load(folder), name, PASSPHRASE, NOW), stage)
 
 
 def snapshot(folder):

@@ -5,11 +5,11 @@ import pyrage
 import pytest
 
 from strongbox.operator_io.errors import OperatorError
-from strongbox.roles.tls import leaf, manifest, new_authority
-from strongbox.roles.tls.authority import Keyring, Stage
-from strongbox.roles.tls.key_check import check_ca_keys
+from strongbox.roles.tls.ca_key_check import check_ca_keys
 from strongbox.roles.tls.key_services.settings import connect
-from strongbox.roles.tls.leaf import AuthorityName
+from strongbox.roles.tls.pki import ca_lifecycle, manifest, profiles
+from strongbox.roles.tls.pki.authority import Keyring, Stage
+from strongbox.roles.tls.pki.profiles import AuthorityName
 from strongbox.roles.tls.settings import TlsSettings
 from tests import softhsm, vault
 
@@ -17,7 +17,7 @@ from .ca_directory import NOW, PASSPHRASE, load
 from .tls_support import CLUSTER, YEAR, FastAge
 
 NAME = AuthorityName.CLUSTER
-SPEC = leaf.broker_internal(CLUSTER, "kafka1")
+SPEC = profiles.broker_internal(CLUSTER, "kafka1")
 EVERYWHERE = pytest.mark.parametrize("service", ["hsm", "transit", "aws"], indirect=True)
 
 
@@ -77,7 +77,7 @@ class Ca:
 
     def init(self, **options):
         names = [NAME, AuthorityName.CLIENTS]
-        new_authority.create(
+        ca_lifecycle.create(
             self.folder.parent, CLUSTER, self.keyring(), NOW, names=names, **options
         )
         return self
@@ -91,12 +91,12 @@ class Ca:
         made.certificate.verify_directly_issued_by(self.current.certificate)
 
     def announce(self, name=NAME, **options):
-        return new_authority.announce(load(self.folder), name, self.keyring(), NOW, **options)
+        return ca_lifecycle.announce(load(self.folder), name, self.keyring(), NOW, **options)
 
     def rotate(self):
         for name in load(self.folder).generations:
-            new_authority.advance(self.announce(name), Stage.ISSUING)
-            new_authority.advance(load(self.folder).replaced(name)[0], Stage.RETIRED)
+            ca_lifecycle.advance(self.announce(name), Stage.ISSUING)
+            ca_lifecycle.advance(load(self.folder).replaced(name)[0], Stage.RETIRED)
 
     def manifest(self):
         return manifest.load(load(self.folder), NAME, NOW)

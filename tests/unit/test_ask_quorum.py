@@ -8,7 +8,7 @@ import pytest
 
 from strongbox.protocol import kafka_api
 from strongbox.protocol.kafka_api import Replica, Setting
-from strongbox.roles.tls.stores import StoreType
+from strongbox.roles.tls.pki.keystores import StoreType
 from strongbox.services.host import quorum_admin
 from strongbox.services.kafka_node import Quorum
 from tests.unit.test_common_frames import (

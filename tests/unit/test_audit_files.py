@@ -14,7 +14,7 @@ from strongbox.roles.audit import files
 from strongbox.roles.audit.files import AuditHost
 from strongbox.roles.audit.role import Audit
 from strongbox.roles.audit.settings import AuditSettings
-from strongbox.roles.tls import leaf, stores
+from strongbox.roles.tls.pki import keystores, profiles
 from strongbox.site import parts, site
 from tests.unit.test_access_settings import cluster
 from tests.unit.tls_support import CLUSTER, YEAR, make_cluster
@@ -25,7 +25,7 @@ SIEM = "relp://siem.test:2514"
 def identity(host="kafka1"):
     now = datetime.datetime.now(datetime.UTC)
     authorities, keyring = make_cluster(now)
-    spec = leaf.sender(CLUSTER, host)
+    spec = profiles.sender(CLUSTER, host)
     return keyring.issue(spec, authorities.current(spec.authority, now), YEAR, now)
 
 
@@ -60,7 +60,7 @@ def test_records_are_kept_by_every_host_and_sent_by_those_that_are_told_to():
 
 
 def test_a_company_s_own_identity_is_shown_in_place_of_the_cluster_s(tmp_path):
-    made = stores.pem_keystore(identity())
+    made = keystores.pem_keystore(identity())
     (tmp_path / "kafka1.test.pem").write_bytes(made)
     (tmp_path / "kafka1.test.pem").chmod(0o600)
     of = host(siem=SIEM, identity=f"{tmp_path}/{{host}}.pem")
@@ -71,7 +71,7 @@ def test_a_company_s_own_identity_is_shown_in_place_of_the_cluster_s(tmp_path):
 
 def test_what_settings_leave_behind_is_known_and_nothing_that_is_used(tmp_path):
     company = tmp_path / "company.pem"
-    company.write_bytes(stores.pem_keystore(identity()))
+    company.write_bytes(keystores.pem_keystore(identity()))
     company.chmod(0o600)
     signed, own = host(siem=SIEM), host(siem=SIEM, identity=str(company))
     for before, now in ((own, host()), (signed, host()), (own, signed), (signed, own)):

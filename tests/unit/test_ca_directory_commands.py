@@ -9,9 +9,9 @@ from click.testing import CliRunner
 
 from strongbox.cli import main
 from strongbox.roles.messages import signing_keys
-from strongbox.roles.tls import new_authority, passphrase, stores
-from strongbox.roles.tls.authority import Stage
-from strongbox.roles.tls.leaf import AuthorityName
+from strongbox.roles.tls.pki import ca_lifecycle, keystores, passphrase
+from strongbox.roles.tls.pki.authority import Stage
+from strongbox.roles.tls.pki.profiles import AuthorityName
 from tests import signing_ca
 
 from .ca_directory import NOW, as_released, plant, remove_manifests, snapshot
@@ -85,7 +85,7 @@ def test_a_planted_ca_gets_into_no_truststore(cluster, name, words, released):
 
 def test_a_replaced_directory_is_refused_where_no_certificate_is_issued(cluster):
     shutil.rmtree(CA)
-    new_authority.create("ca", CLUSTER, passphrase.Passphrase("somebody else's words"), NOW)
+    ca_lifecycle.create("ca", CLUSTER, passphrase.Passphrase("somebody else's words"), NOW)
     refused(
         cluster, "the passphrase does not decrypt", "client", "partner", "--listener", "PARTNERS"
     )
@@ -98,7 +98,7 @@ def test_an_external_root_is_trusted_once_it_is_confirmed(cluster):
     works(cluster, "ca", "sign", "--yes")
     assert "nothing to do" in works(cluster, "ca", "sign").output
     works(cluster, *BILLING)
-    assert root in stores.read_pem(cluster.bundle("billing", "truststore.pem").read_bytes())
+    assert root in keystores.read_pem(cluster.bundle("billing", "truststore.pem").read_bytes())
 
 
 @pytest.mark.parametrize("words", [BILLING, SETTINGS, ("client", "payments", "--renew")])

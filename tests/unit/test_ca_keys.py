@@ -9,12 +9,12 @@ import pytest
 
 from strongbox.operator_io import atomic_write
 from strongbox.roles.custody import aws_kms
-from strongbox.roles.tls import authority, keys, leaf, manifest, new_authority
-from strongbox.roles.tls.authority import Stage
 from strongbox.roles.tls.key_services import reference
 from strongbox.roles.tls.key_services.service import remote_key
-from strongbox.roles.tls.keys import KeyType
-from strongbox.roles.tls.leaf import AuthorityName
+from strongbox.roles.tls.pki import authority, ca_lifecycle, keys, manifest, profiles
+from strongbox.roles.tls.pki.authority import Stage
+from strongbox.roles.tls.pki.keys import KeyType
+from strongbox.roles.tls.pki.profiles import AuthorityName
 from strongbox.roles.tls.settings import TlsSettings
 from tests import softhsm, vault
 
@@ -71,7 +71,7 @@ def test_the_signature_of_another_key_is_refused(tmp_path, service):
     other = load(ca.folder).current(AuthorityName.CLIENTS, NOW).reference.name
     key = remote_key(ca.service, other, ca.current.certificate.public_key())
     with refused("does not match the CA certificate"):
-        leaf.issue(SPEC, ca.current.certificate, key, YEAR, NOW)
+        profiles.issue(SPEC, ca.current.certificate, key, YEAR, NOW)
 
 
 @pytest.mark.parametrize(
@@ -146,11 +146,11 @@ def test_an_unreachable_service_changes_nothing(tmp_path, service, away, monkeyp
 @EVERYWHERE
 def test_a_killed_command_is_finished(tmp_path, service, monkeypatch, caplog):
     ca = Ca(tmp_path, service)
-    killed(monkeypatch, new_authority, "self_signed", ca.init)
+    killed(monkeypatch, ca_lifecycle, "self_signed", ca.init)
     left = reference.read(ca.folder / "cluster-g1.key.json", CLUSTER)
     assert ca.init().current.reference == left
     # A rotation takes no key that someone may have signed with beforehand.
-    killed(monkeypatch, new_authority, "self_signed", ca.announce)
+    killed(monkeypatch, ca_lifecycle, "self_signed", ca.announce)
     left = reference.read(ca.folder / "cluster-g2.key.json", CLUSTER)
     assert ca.announce().reference != left
     assert ca.service.destroy_command(left.name, unfinished=True) in caplog.text
@@ -205,7 +205,7 @@ def test_a_deleted_key_is_replaced_only_when_declared_lost(tmp_path, transit, ba
     ca.manifest().prove(ca.keyring(), [old.certificate])
     # The successor is lost too.
     last = ca.announce(lost=[old.id, new.id], anchors=[old.certificate, new.certificate])
-    new_authority.advance(last, Stage.ISSUING)
+    ca_lifecycle.advance(last, Stage.ISSUING)
     ca.issue()
 
 
@@ -216,7 +216,7 @@ def test_a_ca_goes_on_issuing_if_its_lost_successor_cannot_be_replaced(tmp_path,
     options = {"lost": [lost.id], "anchors": [old.certificate]}
     killed(monkeypatch, ca.service, "create", lambda: ca.announce(**options))
     ca.issue()
-    killed(monkeypatch, new_authority, "advance", lambda: ca.announce(**options))
+    killed(monkeypatch, ca_lifecycle, "advance", lambda: ca.announce(**options))
     ca.issue()
     new = ca.announce(**options)
     assert ca.manifest().prove(ca.keyring(), [old.certificate]).signers == [new]
@@ -234,7 +234,7 @@ def test_a_second_loss_before_any_host_trusts_the_successor(tmp_path, hsm):
         ca.announce(lost=[old.id, new.id], anchors=[old.certificate])
     shutil.rmtree(ca.folder)
     shutil.copytree(tmp_path / "git", ca.folder)
-    new_authority.advance(ca.announce(**options), Stage.ISSUING)
+    ca_lifecycle.advance(ca.announce(**options), Stage.ISSUING)
     ca.issue()
 
 

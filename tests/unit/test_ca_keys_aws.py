@@ -15,7 +15,7 @@ from botocore.stub import Stubber
 from strongbox.roles.custody import aws_kms
 from strongbox.roles.tls.key_services import aws_kms as backend
 from strongbox.roles.tls.key_services import reference
-from strongbox.roles.tls.keys import KeyType
+from strongbox.roles.tls.pki.keys import KeyType
 
 from .ca_directory import snapshot
 from .ca_key_services import Ca, aws, killed, new_process, refused  # noqa: F401

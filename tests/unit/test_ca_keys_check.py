@@ -4,9 +4,9 @@
 import pkcs11
 import pytest
 
-from strongbox.roles.tls import assets
-from strongbox.roles.tls.key_check import check_ca_keys
-from strongbox.roles.tls.keys import KeyType
+from strongbox.roles.tls import crypto_assets
+from strongbox.roles.tls.ca_key_check import check_ca_keys
+from strongbox.roles.tls.pki.keys import KeyType
 from tests import softhsm
 
 from .ca_directory import load, plant
@@ -83,7 +83,7 @@ def test_the_inventory_says_where_each_key_is(tmp_path, service, place, protecti
     Ca(tmp_path, None).init()
     ca = Ca(tmp_path, service, tls_ca_old_key_files=True)
     name = ca.announce().reference.name
-    old, new, _ = assets.of_authorities(load(ca.folder), ca.settings.ca_key_services)
+    old, new, _ = crypto_assets.of_authorities(load(ca.folder), ca.settings.ca_key_services)
     assert old.place == "CA directory, cluster-g1.key.age" and "passphrase" in old.protection
     assert new.place == f"key {name} in {place}" and new.protection.startswith(protection)
-    assert "not declared" in list(assets.of_authorities(load(ca.folder)))[1].protection
+    assert "not declared" in list(crypto_assets.of_authorities(load(ca.folder)))[1].protection

@@ -12,7 +12,7 @@ import pytest
 from click.testing import CliRunner
 
 from strongbox.cli import certs_report, main
-from strongbox.roles.tls.overview import Entry, Kind, Overview
+from strongbox.roles.tls.expiry_report import Entry, Kind, Overview
 
 from .tls_support import NOW, make_cluster
 

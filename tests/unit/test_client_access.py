@@ -10,8 +10,8 @@ import pytest
 from lab.load import read_properties
 from strongbox.cli import command
 from strongbox.engine.listener import LOGIN
-from strongbox.roles.tls import identities, stores
 from strongbox.roles.tls.client_settings import settings_in
+from strongbox.roles.tls.pki import issued_certificates, keystores
 from strongbox.site import evidence, kafka, user_problems
 from tests import signing_ca
 
@@ -58,7 +58,7 @@ def site(tmp_path, monkeypatch):
 def test_a_certificate_beside_a_password_is_nobodys_on_its_own(site):
     """Other listeners let whoever is of the unit `clients` in, without a password."""
     site.client("billing", "--listener", "BOTH")
-    (certificate,) = stores.read_pem(site.bundle("billing", "keystore.pem").read_bytes())
+    (certificate,) = keystores.read_pem(site.bundle("billing", "keystore.pem").read_bytes())
     assert certificate.subject.rfc4514_string() == "CN=billing,OU=users,O=payments"
 
 
@@ -178,7 +178,7 @@ def test_who_would_be_refused_with_a_token_gets_no_bundle(site, name, reason):
 
 
 def on_record(site):
-    return [item.listener for item in identities.load(site.folder / "ca" / "payments")]
+    return [item.listener for item in issued_certificates.load(site.folder / "ca" / "payments")]
 
 
 def test_one_listener_is_forgotten_and_the_others_are_waited_for(site):
@@ -236,7 +236,7 @@ def as_released(site):
 
 def printed(site):
     """What a rotation tells the operator to run."""
-    (identity,) = identities.load(site.folder / "ca" / "payments")
+    (identity,) = issued_certificates.load(site.folder / "ca" / "payments")
     return identity.command.replace("INVENTORY", "cluster.py").split()[1:]
 
 
@@ -250,7 +250,7 @@ def test_a_renewed_bundle_is_made_as_the_first_one_was(site, handed_over):
         result = site.run(*printed(site))
         assert f"safe/orders: User:orders\n  for use in {PLACE}\n" in result.output
         assert used_in(site.folder / "safe/orders") == PLACE
-        (certificate, *_) = stores.read_pem(Path("safe/orders/keystore.pem").read_bytes())
+        (certificate, *_) = keystores.read_pem(Path("safe/orders/keystore.pem").read_bytes())
         assert (certificate.not_valid_after_utc - datetime.now(UTC)).days in (29, 30)
     assert not Path("clients").exists()
     site.client("orders", "--listener", "EDGE", "--renew", "--location", "/srv", "--out", "other")

@@ -12,7 +12,7 @@ from strongbox.roles.connect.files import ConnectHost, Worker, started_with, wan
 from strongbox.roles.connect.plan import gate
 from strongbox.roles.connect.rest_access import OUTDATED, Operators, lift_command, revoke_command
 from strongbox.roles.connect.settings import ConnectSettings
-from strongbox.roles.tls.stores import StoreType, paths
+from strongbox.roles.tls.pki.keystores import StoreType, paths
 from tests.unit.host_files import LOG, properties, written
 
 COMMON = CommonSettings(cluster="payments", hostname="connect1.test", addresses=("10.0.0.1",))

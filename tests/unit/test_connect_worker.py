@@ -12,8 +12,8 @@ import pytest
 
 from strongbox.engine import bundler
 from strongbox.roles.connect.host import ready, worker
-from strongbox.roles.tls import leaf, stores
-from strongbox.roles.tls.leaf import AuthorityName
+from strongbox.roles.tls.pki import keystores, profiles
+from strongbox.roles.tls.pki.profiles import AuthorityName
 from tests.unit.tls_support import CLUSTER, YEAR, make_cluster
 
 
@@ -38,14 +38,14 @@ def asked(tmp_path):
     now = datetime.datetime.now(datetime.UTC)
     authorities, keyring = make_cluster(now)
     issuer = authorities.current(AuthorityName.CLUSTER, now)
-    made = keyring.issue(leaf.worker(CLUSTER, "localhost"), issuer, YEAR, now)
-    password = stores.new_password()
+    made = keyring.issue(profiles.worker(CLUSTER, "localhost"), issuer, YEAR, now)
+    password = keystores.new_password()
     for name, content in {
-        "pem": stores.pem_keystore(made),
-        "p12": stores.pkcs12_keystore(made, password),
-        "trust.p12": stores.pkcs12_truststore([issuer.certificate], password),
+        "pem": keystores.pem_keystore(made),
+        "p12": keystores.pkcs12_keystore(made, password),
+        "trust.p12": keystores.pkcs12_truststore([issuer.certificate], password),
         "password": password.encode(),
-        "trust.pem": stores.pem_truststore([issuer.certificate]),
+        "trust.pem": keystores.pem_truststore([issuer.certificate]),
     }.items():
         (tmp_path / name).write_bytes(content)
     context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)

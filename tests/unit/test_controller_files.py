@@ -14,8 +14,8 @@ from strongbox.roles.controller.settings import ControllerSettings, problems
 from strongbox.roles.kafka.files import properties as broker_properties
 from strongbox.roles.kafka.files import wanted as of_broker
 from strongbox.roles.kafka.releases import KAFKA_4
-from strongbox.roles.tls import leaf
-from strongbox.roles.tls.stores import StoreType, paths
+from strongbox.roles.tls.pki import profiles
+from strongbox.roles.tls.pki.keystores import StoreType, paths
 from strongbox.services.java_service import UnitGuard
 from strongbox.services.kafka_node import Ensemble, Quorum
 from strongbox.site.controller import _of_brokers
@@ -86,11 +86,11 @@ def test_a_certificate_gives_the_rights_of_its_unit_and_no_others():
                 return principal.replace("$1", found[1] if found.groups() else "")
         return ""
 
-    assert who(leaf.controller("payments", "c1.example.test")) == "controller@cluster"
-    assert who(leaf.broker_internal("payments", "kafka1.example.test")) == "broker@cluster"
-    assert who(leaf.operator("payments", "admin")) == "admin@operators"
-    assert who(leaf.client("payments", "billing")) == ""
-    assert who(leaf.controller("other", "c1.example.test")) == ""
+    assert who(profiles.controller("payments", "c1.example.test")) == "controller@cluster"
+    assert who(profiles.broker_internal("payments", "kafka1.example.test")) == "broker@cluster"
+    assert who(profiles.operator("payments", "admin")) == "admin@operators"
+    assert who(profiles.client("payments", "billing")) == ""
+    assert who(profiles.controller("other", "c1.example.test")) == ""
 
 
 @pytest.mark.parametrize("kind", StoreType)

@@ -14,9 +14,9 @@ from cryptography import x509
 from strongbox.protocol.connection import context
 from strongbox.roles.evidence.facts import understood
 from strongbox.roles.evidence.host import collect_state, port_scan
-from strongbox.roles.tls import leaf
-from strongbox.roles.tls.leaf import AuthorityName
-from strongbox.roles.tls.stores import pem_keystore, pem_truststore
+from strongbox.roles.tls.pki import profiles
+from strongbox.roles.tls.pki.keystores import pem_keystore, pem_truststore
+from strongbox.roles.tls.pki.profiles import AuthorityName
 from tests import signing_ca
 from tests.speed import HANGS_S, nobody
 from tests.unit.tls_support import CLUSTER, YEAR, make_cluster
@@ -29,9 +29,9 @@ def identities(tmp_path_factory):
     folder = tmp_path_factory.mktemp("identities")
     made = {}
     for name, spec in (
-        ("cluster", leaf.broker_internal(CLUSTER, "localhost")),
-        ("clients", leaf.client(CLUSTER, "app")),
-        ("zookeeper", leaf.broker_zookeeper_client(CLUSTER)),
+        ("cluster", profiles.broker_internal(CLUSTER, "localhost")),
+        ("clients", profiles.client(CLUSTER, "app")),
+        ("zookeeper", profiles.broker_zookeeper_client(CLUSTER)),
     ):
         issuer = authorities.current(spec.authority, now)
         path = folder / f"{name}.pem"

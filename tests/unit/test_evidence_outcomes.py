@@ -15,8 +15,8 @@ from strongbox.engine import fact_cache
 from strongbox.roles.evidence import compliance_controls, crash_test, evaluate, switched_off_checks
 from strongbox.roles.evidence.model import Answer, Check, Looked, Outcome
 from strongbox.roles.evidence.report import Report
-from strongbox.roles.tls import leaf
-from strongbox.roles.tls.stores import pem_keystore
+from strongbox.roles.tls.pki import profiles
+from strongbox.roles.tls.pki.keystores import pem_keystore
 from strongbox.services import advisories
 from strongbox.site import evidence
 from strongbox.site.hosts import PARTS
@@ -76,7 +76,7 @@ def hosts_with_every_check(folder):
     """Of several clusters, as no single one has all checks."""
     identity = folder / "identity.pem"
     identity.touch(0o600)
-    identity.write_bytes(pem_keystore(issued(leaf.sender("payments", "siem"))))
+    identity.write_bytes(pem_keystore(issued(profiles.sender("payments", "siem"))))
     external = {"audit_identity": str(identity), "tls_client_issuer": "external"}
     provider = {name: f"https://login.test/{name}" for name in ("issuer", "keys", "tokens")}
     provider |= {"audience": "kafka", "claim": "azp", "application_proof": {"client_id": "{azp}"}}

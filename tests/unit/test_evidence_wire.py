@@ -10,8 +10,8 @@ from cryptography.hazmat.primitives.serialization import Encoding
 from strongbox.engine.listener import LOGIN, Listener
 from strongbox.roles.evidence import evaluate
 from strongbox.roles.evidence.model import KeyStore, Looked, Outcome
-from strongbox.roles.tls import leaf
-from strongbox.roles.tls.leaf import AuthorityName
+from strongbox.roles.tls.pki import profiles
+from strongbox.roles.tls.pki.profiles import AuthorityName
 from tests.unit.test_evidence_checks import declared
 from tests.unit.tls_support import CLUSTER, NOW, YEAR, make_cluster
 
@@ -25,11 +25,11 @@ LISTENER = Listener(9093, "kafka", "cluster")
 
 def certificate(spec, now=NOW):
     issuer = AUTHORITIES.current(spec.authority, NOW)
-    made = leaf.issue(spec, issuer.certificate, KEYRING.key(issuer), YEAR, now).certificate
+    made = profiles.issue(spec, issuer.certificate, KEYRING.key(issuer), YEAR, now).certificate
     return base64.b64encode(made.public_bytes(Encoding.DER)).decode()
 
 
-RIGHT = certificate(leaf.broker_internal(CLUSTER, "kafka1.test"))
+RIGHT = certificate(profiles.broker_internal(CLUSTER, "kafka1.test"))
 
 
 def answer():
@@ -76,15 +76,15 @@ def test_a_port_must_show_the_name_that_it_advertises():
     listener = replace(LISTENER, reached="kafka.bank.test:443")
     assert outcomes(answer(), listener=listener) == {"wire.name": {Outcome.FINDING}}
     said = answer()
-    spec = leaf.broker_client_listener(CLUSTER, "kafka1.test", (), ("kafka.bank.test",))
+    spec = profiles.broker_client_listener(CLUSTER, "kafka1.test", (), ("kafka.bank.test",))
     said["met"]["certificate"] = certificate(spec)
     assert outcomes(said, said, replace(listener, authority="clients")) == {}
 
 
 def test_a_port_with_a_server_name_must_show_that_name():
-    listener = replace(LISTENER, server_name=leaf.EXPORTER_NAME)
+    listener = replace(LISTENER, server_name=profiles.EXPORTER_NAME)
     said = answer()
-    said["met"]["certificate"] = certificate(leaf.exporter(CLUSTER, "kafka1.test"))
+    said["met"]["certificate"] = certificate(profiles.exporter(CLUSTER, "kafka1.test"))
     assert outcomes(said, said, listener) == {}
     assert [*outcomes(said, said)] == [*outcomes(answer(), listener=listener)] == ["wire.name"]
 
@@ -134,13 +134,13 @@ def test_everything_holds_for_a_port_as_declared():
         (met(cipher="AES256-SHA"), "wire.cipher"),
         (met(**ANSWERED), "wire.certificate"),
         (said_of(other={"authority": "zookeeper"} | ANSWERED), "wire.authority"),
-        (met(certificate=certificate(leaf.broker_internal(CLUSTER, "kafka2.test"))), "wire.name"),
-        (met(certificate=certificate(leaf.broker_client_listener(CLUSTER, "kafka1.test"))),
+        (met(certificate=certificate(profiles.broker_internal(CLUSTER, "kafka2.test"))), "wire.name"),
+        (met(certificate=certificate(profiles.broker_client_listener(CLUSTER, "kafka1.test"))),
          "wire.issuer"),
-        (met(certificate=certificate(leaf.broker_internal(CLUSTER, "kafka1.test"), NOW - YEAR * 2)),
+        (met(certificate=certificate(profiles.broker_internal(CLUSTER, "kafka1.test"), NOW - YEAR * 2)),
          "wire.expiry"),
         (met(certificate=certificate(
-            leaf.broker_internal(CLUSTER, "kafka1.test"), NOW - YEAR * 0.9)), "wire.expiry"),
+            profiles.broker_internal(CLUSTER, "kafka1.test"), NOW - YEAR * 0.9)), "wire.expiry"),
     ],
 )  # fmt: skip
 def test_what_one_host_saw_is_a_finding(change, check):

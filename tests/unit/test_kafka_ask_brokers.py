@@ -26,9 +26,8 @@ from strongbox.protocol.kafka_api import Metadata, PartitionState
 from strongbox.roles.kafka.commands import ask_command
 from strongbox.roles.kafka.host import partition_state
 from strongbox.roles.kafka.layout import Stores
-from strongbox.roles.tls import leaf
-from strongbox.roles.tls.leaf import AuthorityName
-from strongbox.roles.tls.stores import (
+from strongbox.roles.tls.pki import profiles
+from strongbox.roles.tls.pki.keystores import (
     StoreType,
     paths,
     pem_keystore,
@@ -36,6 +35,7 @@ from strongbox.roles.tls.stores import (
     pkcs12_keystore,
     pkcs12_truststore,
 )
+from strongbox.roles.tls.pki.profiles import AuthorityName
 from strongbox.services.kafka_node import Quorum
 from tests.examples import examples
 from tests.speed import HANGS_S, nobody
@@ -64,7 +64,7 @@ def stores(request, tmp_path_factory):
     now = datetime.datetime.now(datetime.UTC)
     authorities, keyring = make_cluster(now)
     issuer = authorities.current(AuthorityName.CLUSTER, now)
-    own = keyring.issue(leaf.broker_internal(CLUSTER, "localhost"), issuer, YEAR, now)
+    own = keyring.issue(profiles.broker_internal(CLUSTER, "localhost"), issuer, YEAR, now)
     trusted = authorities.trusted(AuthorityName.CLUSTER, now)
     folder = tmp_path_factory.mktemp("stores")
     made = paths(str(folder / "internal"), store_type)
@@ -223,7 +223,7 @@ def test_another_server_is_not_believed(stores, tmp_path, name, why):
     own = Path(stores.internal.keystore).parent
     authorities, keyring = AUTHORITIES[str(own)] if name == "kafka2" else make_cluster(now)
     issuer = authorities.current(AuthorityName.CLUSTER, now)
-    other = keyring.issue(leaf.broker_internal(CLUSTER, name), issuer, YEAR, now)
+    other = keyring.issue(profiles.broker_internal(CLUSTER, name), issuer, YEAR, now)
     (tmp_path / "server.pem").write_bytes(pem_keystore(other))
     (tmp_path / "trusted.pem").write_bytes((own / "trusted.pem").read_bytes())
     there = paths(str(tmp_path / "internal"), StoreType.PEM)

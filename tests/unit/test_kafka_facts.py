@@ -7,7 +7,7 @@ import pytest
 
 from strongbox.roles.kafka.facts import ClusterState
 from strongbox.roles.kafka.host import broker as on_host
-from strongbox.roles.tls.stores import StoreType
+from strongbox.roles.tls.pki.keystores import StoreType
 from tests.unit import test_kafka_ask_brokers as listeners
 from tests.unit.test_kafka_files import file, host
 

@@ -17,7 +17,7 @@ from strongbox.roles.kafka.commands import ready_command
 from strongbox.roles.kafka.files import started_with, wanted
 from strongbox.roles.kafka.layout import CHROOT, BrokerHost, Layout, Stores
 from strongbox.roles.kafka.settings import KafkaSettings
-from strongbox.roles.tls.stores import StoreType, paths
+from strongbox.roles.tls.pki.keystores import StoreType, paths
 from strongbox.services.kafka_node import Ensemble, Quorum
 from tests import signing_ca
 from tests.unit import host_files

@@ -23,10 +23,10 @@ from strongbox.roles.evidence.key_age import KEY_AGE, check_ages, due_metrics
 from strongbox.roles.evidence.model import Outcome
 from strongbox.roles.evidence.report import show, write
 from strongbox.roles.messages.role import Messages
-from strongbox.roles.tls import assets as tls_assets
-from strongbox.roles.tls import authority, identities, leaf, new_authority
-from strongbox.roles.tls.keys import KeyType, generate
-from strongbox.roles.tls.passphrase import Passphrase
+from strongbox.roles.tls import crypto_assets
+from strongbox.roles.tls.pki import authority, ca_lifecycle, issued_certificates, profiles
+from strongbox.roles.tls.pki.keys import KeyType, generate
+from strongbox.roles.tls.pki.passphrase import Passphrase
 from strongbox.roles.volumes import evidence as volume_evidence
 from strongbox.roles.volumes.crypto_assets import due_purposes, luks_keys
 from strongbox.roles.volumes.keys import plan
@@ -258,26 +258,28 @@ def test_a_signing_key(site):
 def test_a_client_certificate(site):
     site.client("billing")
     authorities = authority.load("ca", "payments")
-    (issued,) = identities.load(authorities.folder)
-    spec = leaf.client("payments", "billing")
+    (issued,) = issued_certificates.load(authorities.folder)
+    spec = profiles.client("payments", "billing")
     ca = authorities.generations[spec.authority][0]
 
     def record(key):
-        issuer = new_authority.self_signed("payments", ca.name, 1, key, 3650, THEN)
-        made = leaf.issue(spec, issuer, key, 2 * YEAR, THEN)
-        identities.record(authorities.folder, replace(issued, certificate=made.certificate))
-        return judged(tls_assets.of_clients(authorities))
+        issuer = ca_lifecycle.self_signed("payments", ca.name, 1, key, 3650, THEN)
+        made = profiles.issue(spec, issuer, key, 2 * YEAR, THEN)
+        issued_certificates.record(
+            authorities.folder, replace(issued, certificate=made.certificate)
+        )
+        return judged(crypto_assets.of_clients(authorities))
 
     forged = record(generate(KeyType.EC_P256))
     assert forged.outcome is Outcome.UNKNOWN and "is not from a CA of" in forged.evidence[0]
     keyring = authority.Keyring(lambda: Passphrase("correct horse battery staple"))
     run_printed(site, rotation(record(keyring.key(ca))))
-    assert judged(tls_assets.of_clients(authorities)).outcome is Outcome.HOLDS
+    assert judged(crypto_assets.of_clients(authorities)).outcome is Outcome.HOLDS
 
 
 def test_a_ca():
     """tests/lab/test_key_age.py runs this command, and that of a host certificate."""
-    old, new = (tls_assets.of_authorities(make_cluster(it)[0]) for it in (THEN, THEN + YEAR))
+    old, new = (crypto_assets.of_authorities(make_cluster(it)[0]) for it in (THEN, THEN + YEAR))
     command = "pyinfra INVENTORY deploys/rotate_certs.py --data rotate=ca --data rotate_ca=cluster"
     assert command in [line.partition("Rotate it: ")[2] for line in judged(old).evidence]
     assert judged(new).outcome is Outcome.HOLDS

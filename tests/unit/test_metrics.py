@@ -15,8 +15,9 @@ import yaml
 from strongbox.engine.settings import SettingsError
 from strongbox.roles.metrics import files, monitoring_config, operations
 from strongbox.roles.metrics.role import Metrics
-from strongbox.roles.tls import identities, leaf, reading, stores
-from strongbox.roles.tls.stores import StoreType
+from strongbox.roles.tls import store_state
+from strongbox.roles.tls.pki import issued_certificates, keystores, profiles
+from strongbox.roles.tls.pki.keystores import StoreType
 from strongbox.site import exporters
 from strongbox.site import site as site_of
 from strongbox.site.parts import archive_problems
@@ -70,7 +71,7 @@ def test_prometheus_gets_what_it_needs(site):
     folder = site.folder / "metrics/payments"
     key = folder / "identity.pem"
     assert key.stat().st_mode & 0o777 == 0o600
-    (certificate,) = stores.read_pem(key.read_bytes())
+    (certificate,) = keystores.read_pem(key.read_bytes())
     assert "OU=metrics" in certificate.subject.rfc4514_string()
     assert "/etc/our prometheus/identity.pem" in (folder / "prometheus.yml").read_text()
     hosts = [item["targets"][0] for item in json.loads((folder / "targets.json").read_text())]
@@ -79,18 +80,18 @@ def test_prometheus_gets_what_it_needs(site):
     before = key.read_bytes()
     assert site.run("metrics", *INVENTORY).exit_code == 0 and key.read_bytes() == before
     assert site.run("metrics", *INVENTORY, "--renew").exit_code == 0 and key.read_bytes() != before
-    issued = identities.load(site.folder / "ca/payments")
+    issued = issued_certificates.load(site.folder / "ca/payments")
     assert [(item.principal, item.command) for item in issued] == [
         ("prometheus@metrics", "strongbox metrics -i INVENTORY --renew")
     ]
     # An operator of that name is somebody else.
     site.client("prometheus", "--operator")
     assert site.run("client", *INVENTORY, "prometheus", "--operator", "--forget").exit_code == 0
-    assert len(identities.load(site.folder / "ca/payments")) == 1
+    assert len(issued_certificates.load(site.folder / "ca/payments")) == 1
     # What is off the record is not used again.
     before = key.read_bytes()
     assert site.run("metrics", *INVENTORY, "--forget").exit_code == 0
-    assert not identities.load(site.folder / "ca/payments")
+    assert not issued_certificates.load(site.folder / "ca/payments")
     assert site.run("metrics", *INVENTORY).exit_code == 0 and key.read_bytes() != before
 
 
@@ -181,7 +182,7 @@ def test_an_application_of_a_listener_called_metrics_is_one(site):
     site.settings["kafka_listeners"] = {"METRICS": {"port": 9099, "auth": "certificate+scram"}}
     site.write()
     site.client("billing", "--listener", "METRICS")
-    (issued,) = identities.load(site.folder / "ca/payments")
+    (issued,) = issued_certificates.load(site.folder / "ca/payments")
     assert issued.principal == "billing" and "--listener METRICS" in issued.command
 
 
@@ -190,26 +191,26 @@ def test_the_exporter_s_store_says_nothing_of_the_service(monkeypatch):
     certificates = MagicMock(pem=("exporter",))
     there, missing = MagicMock(writes=False, usable=True), MagicMock(writes=True, usable=False)
     found = MagicMock(decisions={"internal": there, "exporter": missing})
-    monkeypatch.setattr(reading, "reading", lambda *_: found)
-    assert reading.stores_usable(certificates)
-    assert not reading.stores_due(certificates)
+    monkeypatch.setattr(store_state, "reading", lambda *_: found)
+    assert store_state.stores_usable(certificates)
+    assert not store_state.stores_due(certificates)
 
 
 @pytest.mark.parametrize("kind", StoreType)
 def test_a_host_tells_how_long_its_certificates_last(tmp_path, kind):
     now = datetime.datetime.now(datetime.UTC).replace(microsecond=0)
     authorities, keyring = make_cluster(now)
-    spec = leaf.exporter(CLUSTER, "kafka1")
+    spec = profiles.exporter(CLUSTER, "kafka1")
     issuer = authorities.current(spec.authority, now)
     made = keyring.issue(spec, issuer, YEAR, now)
     tls, told = tmp_path / "tls", tmp_path / "certificates.prom"
     tls.mkdir()
-    paths = stores.paths(str(tls / "internal"), kind)
+    paths = keystores.paths(str(tls / "internal"), kind)
     if kind is StoreType.PEM:
-        Path(paths.keystore).write_bytes(stores.pem_keystore(made))
+        Path(paths.keystore).write_bytes(keystores.pem_keystore(made))
     else:
         Path(paths.password).write_text("a password")
-        Path(paths.keystore).write_bytes(stores.pkcs12_keystore(made, "a password"))
+        Path(paths.keystore).write_bytes(keystores.pkcs12_keystore(made, "a password"))
     Path(paths.truststore).write_bytes(b"is not looked at")
     program = Path(files.__file__).parent / "host/certificates.py"
     subprocess.run([sys.executable, "-I", program, "0.5", told, tls], check=True)

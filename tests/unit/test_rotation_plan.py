@@ -8,8 +8,8 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from strongbox.roles.tls.authority import Stage
-from strongbox.roles.tls.leaf import AuthorityName
+from strongbox.roles.tls.pki.authority import Stage
+from strongbox.roles.tls.pki.profiles import AuthorityName
 from strongbox.roles.tls.rotation.plan import Member, Place, Step, Succession, foresee
 from strongbox.roles.tls.rotation.settings import RotateSettings
 from strongbox.services.systemd import STORES, Service

@@ -14,7 +14,7 @@ from strongbox.engine.plan import ManagedDirectory
 from strongbox.roles.connect import files as connect_files
 from strongbox.roles.controller import files as controller_files
 from strongbox.roles.kafka import files as kafka_files
-from strongbox.roles.tls.stores import StoreType
+from strongbox.roles.tls.pki.keystores import StoreType
 from strongbox.roles.zookeeper import files as zookeeper_files
 from strongbox.services.java_service import UnitGuard, stores_digest_command
 from tests.unit import (

@@ -13,9 +13,9 @@ import yaml
 
 from strongbox.roles.audit.role import Audit
 from strongbox.roles.metrics import monitoring_config
-from strongbox.roles.tls import keys, leaf, stores
-from strongbox.roles.tls.findings import StoreObservation, StoreWanted
+from strongbox.roles.tls.pki import keys, keystores, profiles
 from strongbox.roles.tls.plan import decide
+from strongbox.roles.tls.store_diff import StoreObservation, StoreWanted
 from strongbox.site import site
 from tests.speed import HANGS_S
 from tests.unit.test_access_settings import cluster
@@ -23,12 +23,12 @@ from tests.unit.tls_support import CLUSTER, YEAR, make_cluster
 
 NOW = datetime.datetime.now(datetime.UTC)
 AUTHORITIES, KEYRING = make_cluster(NOW)
-CA = AUTHORITIES.current(leaf.AuthorityName.CLUSTER, NOW)
+CA = AUTHORITIES.current(profiles.AuthorityName.CLUSTER, NOW)
 HOST, ADDRESS = "kafka1.example.com", "10.0.0.1"
-BROKER = leaf.broker_internal(CLUSTER, HOST, [ADDRESS])
+BROKER = profiles.broker_internal(CLUSTER, HOST, [ADDRESS])
 # As releases issued it.
-OLD_EXPORTER = replace(BROKER, unit="metrics", usages=(leaf.SERVER_AUTH,))
-PROMETHEUS = leaf.prometheus(CLUSTER)
+OLD_EXPORTER = replace(BROKER, unit="metrics", usages=(profiles.SERVER_AUTH,))
+PROMETHEUS = profiles.prometheus(CLUSTER)
 
 
 def issued(spec):
@@ -39,9 +39,9 @@ def issued(spec):
 def handshake(tmp_path):
     def context(side, spec):
         made, file = ssl.SSLContext(side), tmp_path / "identity.pem"
-        file.write_bytes(stores.pem_keystore(issued(spec)))
+        file.write_bytes(keystores.pem_keystore(issued(spec)))
         made.load_cert_chain(file)
-        made.load_verify_locations(cadata=stores.pem_truststore([CA.certificate]).decode())
+        made.load_verify_locations(cadata=keystores.pem_truststore([CA.certificate]).decode())
         made.verify_mode = ssl.CERT_REQUIRED
         return made
 
@@ -75,21 +75,21 @@ def server_name():
 @pytest.mark.parametrize("name", [HOST, ADDRESS])
 def test_neither_passes_as_the_server(handshake, name):
     assert handshake(BROKER, name) == ""
-    assert "mismatch" in handshake(leaf.exporter(CLUSTER, HOST, [ADDRESS]), name)
-    assert "purpose" in handshake(leaf.sender(CLUSTER, HOST), name)
+    assert "mismatch" in handshake(profiles.exporter(CLUSTER, HOST, [ADDRESS]), name)
+    assert "purpose" in handshake(profiles.sender(CLUSTER, HOST), name)
 
 
 def test_a_worker_does_not_pass_as_a_broker(handshake):
-    assert "mismatch" in handshake(leaf.worker(CLUSTER, "connect1.example.com"), HOST)
+    assert "mismatch" in handshake(profiles.worker(CLUSTER, "connect1.example.com"), HOST)
 
 
 def test_only_the_forwarder_is_a_client(handshake):
-    assert handshake(BROKER, HOST, client=leaf.sender(CLUSTER, HOST)) == ""
-    assert handshake(BROKER, HOST, client=leaf.exporter(CLUSTER, HOST)) != ""
+    assert handshake(BROKER, HOST, client=profiles.sender(CLUSTER, HOST)) == ""
+    assert handshake(BROKER, HOST, client=profiles.exporter(CLUSTER, HOST)) != ""
 
 
 def test_prometheus_accepts_the_exporter(handshake):
-    assert handshake(leaf.exporter(CLUSTER, HOST), server_name(), PROMETHEUS) == ""
+    assert handshake(profiles.exporter(CLUSTER, HOST), server_name(), PROMETHEUS) == ""
 
 
 def decided(current, **settings):
@@ -129,14 +129,14 @@ def test_an_upgrade_cuts_off_no_prometheus(handshake):
         ({"dns_names": ()}, "kafka1"),  # by its common name
         ({"dns_names": ("*.example.com",)}, "kafka.example.com"),
         ({"dns_names": ("audit-kafka1",)}, ""),
-        ({"usages": (leaf.CLIENT_AUTH,)}, ""),
+        ({"usages": (profiles.CLIENT_AUTH,)}, ""),
     ],
 )
 def test_a_corporate_certificate_of_the_forwarder_is_checked(tmp_path, changed, reported):
     file = tmp_path / "identity.pem"
-    spec = replace(leaf.broker_internal(CLUSTER, "kafka1"), **changed)
+    spec = replace(profiles.broker_internal(CLUSTER, "kafka1"), **changed)
     file.touch(0o600)
-    file.write_bytes(stores.pem_keystore(issued(spec)))
+    file.write_bytes(keystores.pem_keystore(issued(spec)))
     (tmp_path / "kafka.tgz").touch()
     declared = cluster(
         audit_siem="relp://siem.test:2514", audit_identity=str(file), tls_client_issuer="external",

@@ -10,8 +10,8 @@ from strongbox.declared.cluster import Declared, load
 from strongbox.engine.settings import SettingsError
 from strongbox.roles.access import revocations
 from strongbox.roles.messages import signing_keys
-from strongbox.roles.tls import identities, leaf
-from strongbox.roles.tls.leaf import AuthorityName
+from strongbox.roles.tls.pki import issued_certificates, profiles
+from strongbox.roles.tls.pki.profiles import AuthorityName
 from strongbox.site import fleet, name_problem, site, user_problems
 from strongbox.site.connect import operators
 from strongbox.site.connectors import configs, plugin_problems, plugins, questions
@@ -70,7 +70,7 @@ def test_readers_are_told_a_signing_key_as_they_will_be_once_it_is_on_record(tmp
     key = signing_keys.new()
     without, planned = configs(declared, {}), configs(declared, {}, {"shop-db": key})
     assert not [*declared.authority_folder.iterdir()]
-    of = declared.authority_folder / identities.FOLDER, "shop-db"
+    of = declared.authority_folder / issued_certificates.FOLDER, "shop-db"
     assert not signing_keys.is_recorded(*of, key)
     signing_keys.record(*of, key)
     assert signing_keys.is_recorded(*of, key)
@@ -150,9 +150,11 @@ def test_no_application_comes_by_the_workers_name(tmp_path):
     now = datetime.datetime.now(datetime.UTC)
     authorities, keyring = make_cluster(now)
     issuer = authorities.current(AuthorityName.CLIENTS, now)
-    issued = keyring.issue(leaf.client("a", "connect"), issuer, YEAR, now).certificate
+    issued = keyring.issue(profiles.client("a", "connect"), issuer, YEAR, now).certificate
     declared.authority_folder.mkdir()
-    identities.record(declared.authority_folder, identities.Identity("connect", False, issued, ()))
+    issued_certificates.record(
+        declared.authority_folder, issued_certificates.Identity("connect", False, issued, ())
+    )
     assert "--forget connect" in user_problems(declared)[0]
 
 
@@ -165,9 +167,11 @@ def test_a_connector_shares_no_principal_unasked(tmp_path):
     now = datetime.datetime.now(datetime.UTC)
     authorities, keyring = make_cluster(now)
     issuer = authorities.current(AuthorityName.CLIENTS, now)
-    issued = keyring.issue(leaf.client("a", "billing"), issuer, YEAR, now).certificate
+    issued = keyring.issue(profiles.client("a", "billing"), issuer, YEAR, now).certificate
     of().authority_folder.mkdir()
-    identities.record(of().authority_folder, identities.Identity("billing", False, issued, ()))
+    issued_certificates.record(
+        of().authority_folder, issued_certificates.Identity("billing", False, issued, ())
+    )
     assert "connectors: billing would share its principal" in user_problems(of())[0]
     assert user_problems(of(same_as_certificate=True)) == []
 

@@ -10,8 +10,8 @@ import pytest
 from strongbox.declared.cluster import Declared, load
 from strongbox.roles.migration import plan
 from strongbox.roles.migration.plan import Phase
-from strongbox.roles.tls import part as stores
-from strongbox.roles.tls.overview import silent
+from strongbox.roles.tls import role as stores
+from strongbox.roles.tls.expiry_report import silent
 from strongbox.site import migration, site
 from strongbox.site.evidence import evidence, properties
 

@@ -18,8 +18,8 @@ from cryptography import x509
 from cryptography.hazmat.primitives import hashes
 from cryptography.hazmat.primitives.serialization import Encoding
 
-from strongbox.roles.tls import authority, keys, new_authority
-from strongbox.roles.tls.authority import (
+from strongbox.roles.tls.pki import authority, ca_lifecycle, keys
+from strongbox.roles.tls.pki.authority import (
     AlreadyThere,
     Authorities,
     AuthorityError,
@@ -28,15 +28,15 @@ from strongbox.roles.tls.authority import (
     Stage,
     WrongPassphrase,
 )
-from strongbox.roles.tls.keys import KeyType
-from strongbox.roles.tls.leaf import (
+from strongbox.roles.tls.pki.keys import KeyType
+from strongbox.roles.tls.pki.passphrase import Passphrase, PassphraseError
+from strongbox.roles.tls.pki.profiles import (
     AuthorityName,
     LeafError,
     authority_subject,
     broker_internal,
     client,
 )
-from strongbox.roles.tls.passphrase import Passphrase, PassphraseError
 
 from .tls_support import CLUSTER, NOW, YEAR, FastAge, canary, make_authority
 
@@ -53,7 +53,7 @@ def real(tmp_path_factory):
     with pytest.MonkeyPatch.context() as patch:
         age = Mock(encrypt=lambda *given, **options: next(encrypt)(*given, **options))
         patch.setattr(pyrage, "passphrase", age)
-        new_authority.create(folder, CLUSTER, passphrase, NOW)
+        ca_lifecycle.create(folder, CLUSTER, passphrase, NOW)
     return folder, passphrase
 
 
@@ -71,7 +71,7 @@ def passphrase():
 @pytest.fixture
 def made(tmp_path, fast, passphrase):
     """New authorities in that folder."""
-    return new_authority.create(tmp_path, CLUSTER, passphrase, NOW)
+    return ca_lifecycle.create(tmp_path, CLUSTER, passphrase, NOW)
 
 
 def first(made):
@@ -179,7 +179,7 @@ def test_extensions_of_an_authority():
 
 def test_rsa_authority(tmp_path, fast, monkeypatch):
     monkeypatch.setattr(keys, "generate", cache(keys.generate))  # three take seconds
-    made = new_authority.create(
+    made = ca_lifecycle.create(
         tmp_path, CLUSTER, Passphrase(canary()), NOW, key_type=KeyType.RSA_3072, days=30
     )
     certificate = made.current(AuthorityName.ZOOKEEPER, NOW).certificate
@@ -196,22 +196,22 @@ def test_three_distinct_authorities(real):
 
 def test_a_cluster_without_zookeeper_has_no_authority_for_it(tmp_path, fast):
     passphrase, own = Passphrase(canary()), [AuthorityName.CLUSTER, AuthorityName.CLIENTS]
-    new_authority.create(tmp_path, CLUSTER, passphrase, NOW, names=own)
+    ca_lifecycle.create(tmp_path, CLUSTER, passphrase, NOW, names=own)
     loaded = authority.load(tmp_path, CLUSTER)
     assert [*loaded.generations] == own
     for needed in (loaded.current, loaded.trusted):
         with pytest.raises(AuthorityMissing, match=r"no zookeeper CA in .*: restore"):
             needed(AuthorityName.ZOOKEEPER, NOW)
     with pytest.raises(AlreadyThere):
-        new_authority.create(tmp_path, CLUSTER, passphrase, NOW, names=own)
-    more = new_authority.create(tmp_path, CLUSTER, passphrase, NOW)
+        ca_lifecycle.create(tmp_path, CLUSTER, passphrase, NOW, names=own)
+    more = ca_lifecycle.create(tmp_path, CLUSTER, passphrase, NOW)
     assert [*more.generations] == [*AuthorityName]
 
 
 def test_second_init_changes_nothing(made, passphrase, tmp_path):
     before = {path: path.read_bytes() for path in made.folder.iterdir()}
     with pytest.raises(AlreadyThere, match="never overwritten"):
-        new_authority.create(tmp_path, CLUSTER, passphrase, NOW)
+        ca_lifecycle.create(tmp_path, CLUSTER, passphrase, NOW)
     assert {path: path.read_bytes() for path in made.folder.iterdir()} == before
 
 
@@ -230,7 +230,7 @@ def test_interrupted_init_is_finished(tmp_path, fast, monkeypatch, fails_at):
     with monkeypatch.context() as patch:
         patch.setattr(os, "link", link)
         with pytest.raises(KeyboardInterrupt):
-            new_authority.create(tmp_path, CLUSTER, passphrase, NOW)
+            ca_lifecycle.create(tmp_path, CLUSTER, passphrase, NOW)
     before = {path: path.read_bytes() for path in (tmp_path / CLUSTER).iterdir()}
     written = len(before)
     before = {path: data for path, data in before.items() if path.suffix != ".json"}
@@ -238,11 +238,11 @@ def test_interrupted_init_is_finished(tmp_path, fast, monkeypatch, fails_at):
     assert set(before) <= {tmp_path / CLUSTER / name for name in EVERYTHING}
     if before:
         with pytest.raises(WrongPassphrase):
-            new_authority.create(tmp_path, CLUSTER, Passphrase(canary()), NOW)
+            ca_lifecycle.create(tmp_path, CLUSTER, Passphrase(canary()), NOW)
         assert len(names(tmp_path)) == written
         with pytest.raises(AuthorityMissing):
             authority.load(tmp_path, CLUSTER)
-    made = new_authority.create(tmp_path, CLUSTER, passphrase, NOW)
+    made = ca_lifecycle.create(tmp_path, CLUSTER, passphrase, NOW)
     assert names(tmp_path) == EVERYTHING
     assert all(path.read_bytes() == data for path, data in before.items())
     ring = Keyring(lambda: passphrase)
@@ -256,7 +256,7 @@ def test_full_disk_leaves_no_half_file(tmp_path, fast, monkeypatch):
 
     monkeypatch.setattr(os, "fsync", full)
     with pytest.raises(AuthorityError, match=r"No space left on device: .* run the same command"):
-        new_authority.create(tmp_path, CLUSTER, Passphrase(canary()), NOW)
+        ca_lifecycle.create(tmp_path, CLUSTER, Passphrase(canary()), NOW)
     assert names(tmp_path) == set()
 
 
@@ -266,26 +266,26 @@ def test_init_race_overwrites_nothing(tmp_path, fast, monkeypatch):
 
     def encrypt(data, passphrase, armored=False):
         monkeypatch.setattr(FastAge, "encrypt", staticmethod(real_encrypt))
-        new_authority.create(tmp_path, CLUSTER, other, NOW)
+        ca_lifecycle.create(tmp_path, CLUSTER, other, NOW)
         return real_encrypt(data, passphrase)
 
     monkeypatch.setattr(FastAge, "encrypt", staticmethod(encrypt))
     with pytest.raises(AuthorityError, match="another command is creating CAs"):
-        new_authority.create(tmp_path, CLUSTER, Passphrase(canary()), NOW)
+        ca_lifecycle.create(tmp_path, CLUSTER, Passphrase(canary()), NOW)
     loaded = authority.load(tmp_path, CLUSTER)
     Keyring(lambda: other).key(loaded.current(AuthorityName.CLUSTER, NOW))
 
 
 def test_short_passphrase_makes_nothing(tmp_path, fast):
     with pytest.raises(PassphraseError):
-        new_authority.create(tmp_path, CLUSTER, Passphrase("short"), NOW)
+        ca_lifecycle.create(tmp_path, CLUSTER, Passphrase("short"), NOW)
     assert list(tmp_path.iterdir()) == []
 
 
 def test_lost_key_is_not_replaced(made, passphrase, tmp_path):
     (made.folder / "zookeeper-g1.key.age").unlink()
     with pytest.raises(AuthorityMissing, match="restore it from a backup"):
-        new_authority.create(tmp_path, CLUSTER, passphrase, NOW)
+        ca_lifecycle.create(tmp_path, CLUSTER, passphrase, NOW)
     with pytest.raises(AuthorityMissing, match="restore it from a backup"):
         authority.load(tmp_path, CLUSTER)
 
@@ -366,8 +366,8 @@ def test_expired_and_not_yet_valid():
 def succeed(folder, passphrase, days, stage):
     """A new generation of `cluster`, at that stage."""
     loaded = authority.load(folder, CLUSTER)
-    made = new_authority.announce(loaded, AuthorityName.CLUSTER, passphrase, NOW, days=days)
-    new_authority.advance(made, stage)
+    made = ca_lifecycle.announce(loaded, AuthorityName.CLUSTER, passphrase, NOW, days=days)
+    ca_lifecycle.advance(made, stage)
     return authority.load(folder, CLUSTER)
 
 
@@ -380,23 +380,23 @@ def test_a_successor_goes_through_its_stages(made, passphrase, tmp_path):
         return *(issuer.generation for issuer in issuers), trusted
 
     assert seen(succeed(tmp_path, passphrase, 100, Stage.ANNOUNCED)) == (1, 1, ["g2", "g1"])
-    again = new_authority.announce(authority.load(tmp_path, CLUSTER), name, passphrase, NOW)
+    again = ca_lifecycle.announce(authority.load(tmp_path, CLUSTER), name, passphrase, NOW)
     assert again.generation == 2, "one successor at a time"
     assert seen(succeed(tmp_path, passphrase, 100, Stage.OFFERED)) == (1, 2, ["g2", "g1"])
     loaded = succeed(tmp_path, passphrase, 100, Stage.ISSUING)
     assert seen(loaded) == (2, 2, ["g2", "g1"])
     assert [item.generation for item in loaded.replaced(name)] == [1]
-    new_authority.advance(loaded.generation(name, 1), Stage.RETIRED)
+    ca_lifecycle.advance(loaded.generation(name, 1), Stage.RETIRED)
     loaded = authority.load(tmp_path, CLUSTER)
     assert seen(loaded) == (2, 2, ["g2"])
     assert not loaded.replaced(name)
     assert len(loaded.known()) == 4, "what it issued is still recognised"
     with pytest.raises(AlreadyThere):
-        new_authority.create(tmp_path, CLUSTER, passphrase, NOW)
+        ca_lifecycle.create(tmp_path, CLUSTER, passphrase, NOW)
 
 
 def test_expired_generations_are_not_trusted(tmp_path, fast, passphrase):
-    new_authority.create(tmp_path, CLUSTER, passphrase, NOW, days=10)
+    ca_lifecycle.create(tmp_path, CLUSTER, passphrase, NOW, days=10)
     loaded = succeed(tmp_path, passphrase, 100, Stage.ISSUING)
     assert len(loaded.trusted(AuthorityName.CLUSTER, NOW)) == 2
     (left,) = loaded.trusted(AuthorityName.CLUSTER, NOW + 50 * DAY)
@@ -411,7 +411,7 @@ def test_a_superseded_key_may_be_gone(made, passphrase, tmp_path):
 
 def test_a_successor_needs_the_passphrase_of_the_others(made, tmp_path):
     with pytest.raises(WrongPassphrase):
-        new_authority.announce(made, AuthorityName.CLUSTER, Passphrase(canary()), NOW)
+        ca_lifecycle.announce(made, AuthorityName.CLUSTER, Passphrase(canary()), NOW)
     assert names(tmp_path) == EVERYTHING
 
 
@@ -474,7 +474,7 @@ def test_no_error_or_trace_shows_passphrase_or_key(made, passphrase, tmp_path):
                 texts.append(traceback.format_exc())
                 raise
 
-    fail(lambda: new_authority.create(tmp_path, CLUSTER, passphrase, NOW))
+    fail(lambda: ca_lifecycle.create(tmp_path, CLUSTER, passphrase, NOW))
     fail(lambda: Keyring(lambda: wrong).key(current))
     fail(lambda: Keyring(lambda: passphrase).issue(client(CLUSTER, "a"), current, YEAR, NOW))
     whole = current.key_path.read_bytes()

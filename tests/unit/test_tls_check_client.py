@@ -17,12 +17,12 @@ import pytest
 
 from strongbox.protocol.kafka_api import Metadata
 from strongbox.roles.kafka.layout import Stores
-from strongbox.roles.tls import leaf
 from strongbox.roles.tls.check_client import Problem, identity
 from strongbox.roles.tls.client_bundle import LIBRDKAFKA, Client, Issuer, create
-from strongbox.roles.tls.keys import KeyType, generate
-from strongbox.roles.tls.leaf import AuthorityName
-from strongbox.roles.tls.stores import StoreType, paths, pem_keystore, pem_truststore
+from strongbox.roles.tls.pki import profiles
+from strongbox.roles.tls.pki.keys import KeyType, generate
+from strongbox.roles.tls.pki.keystores import StoreType, paths, pem_keystore, pem_truststore
+from strongbox.roles.tls.pki.profiles import AuthorityName
 from tests import signing_ca
 from tests.speed import HANGS_S
 from tests.unit.test_common_frames import cluster_answer
@@ -317,7 +317,7 @@ def listening(
 ):  # fmt: skip
     """The CLIENT listener of a broker, whose certificate lasts a year."""
     authorities, keyring = cluster
-    spec = leaf.broker_client_listener(CLUSTER, "localhost")
+    spec = profiles.broker_client_listener(CLUSTER, "localhost")
     own = keyring.issue(spec, authorities.current(AuthorityName.CLIENTS, since), YEAR, since)
     (folder / "server.pem").write_bytes(pem_keystore(own))
     (folder / "trusted.pem").write_bytes(

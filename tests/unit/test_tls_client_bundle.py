@@ -18,8 +18,7 @@ import pytest
 from cryptography import x509
 
 from strongbox.operator_io.secret_source import Secret
-from strongbox.roles.tls import client_bundle, identities, leaf, stores
-from strongbox.roles.tls.authority import AuthorityError
+from strongbox.roles.tls import client_bundle
 from strongbox.roles.tls.client_bundle import (
     LIBRDKAFKA,
     Bundle,
@@ -30,8 +29,10 @@ from strongbox.roles.tls.client_bundle import (
     create,
 )
 from strongbox.roles.tls.client_settings import of_java
-from strongbox.roles.tls.leaf import AuthorityName
-from strongbox.roles.tls.stores import StoreType
+from strongbox.roles.tls.pki import issued_certificates, keystores, profiles
+from strongbox.roles.tls.pki.authority import AuthorityError
+from strongbox.roles.tls.pki.keystores import StoreType
+from strongbox.roles.tls.pki.profiles import AuthorityName
 
 from .test_tls_stores import Files, handshake
 from .tls_support import CLUSTER, YEAR, build, make_cluster
@@ -94,10 +95,10 @@ def test_identity_and_trust(
     bundle.certificate.verify_directly_issued_by(trusted[0])
     files = contents(bundle.folder)
     password = files["password"].decode()
-    assert stores.read_pem(files["keystore.pem"]) == (bundle.certificate,)
-    assert stores.read_pem(files["truststore.pem"]) == trusted
-    assert stores.read_pkcs12(files["keystore.p12"], password) == (bundle.certificate,)
-    assert stores.read_pkcs12(files["truststore.p12"], password) == trusted
+    assert keystores.read_pem(files["keystore.pem"]) == (bundle.certificate,)
+    assert keystores.read_pem(files["truststore.pem"]) == trusted
+    assert keystores.read_pkcs12(files["keystore.p12"], password) == (bundle.certificate,)
+    assert keystores.read_pkcs12(files["truststore.p12"], password) == trusted
     assert not password.endswith("\n") and len(password) >= 24
 
 
@@ -310,7 +311,7 @@ def test_a_fault_at_any_moment_leaves_all_or_nothing(
 ) -> None:
     """A full disk undoes itself at once; a kill is undone by the next run."""
     for name in ("pkcs12_keystore", "pkcs12_truststore"):  # a hundred are made
-        monkeypatch.setattr(stores, name, lambda *_: b"encrypted")
+        monkeypatch.setattr(keystores, name, lambda *_: b"encrypted")
     at, finished = 0, False
     while not finished:
         at += 1
@@ -334,7 +335,7 @@ def test_a_fault_at_any_moment_leaves_all_or_nothing(
             assert target.exists()
         bundle = make(parent, renew=True)
         assert [path.name for path in parent.iterdir()] == ["orders"]
-        assert stores.read_pem((target / "keystore.pem").read_bytes()) == (bundle.certificate,)
+        assert keystores.read_pem((target / "keystore.pem").read_bytes()) == (bundle.certificate,)
         assert contents(target) != old
     assert at > len(client_bundle.FILES)
 
@@ -345,7 +346,7 @@ def test_who_has_an_identity_is_on_record_and_only_with_the_one_that_is_there(
     """A replaced authority waits for whom the record calls not renewed."""
 
     def recorded() -> list[x509.Certificate]:
-        return [item.certificate for item in identities.load(AUTHORITIES.folder)]
+        return [item.certificate for item in issued_certificates.load(AUTHORITIES.folder)]
 
     first = make(tmp_path).certificate
     with monkeypatch.context() as patch:
@@ -386,7 +387,7 @@ def test_expired_authority_makes_nothing(tmp_path: Path) -> None:
     assert not (tmp_path / "c").exists()
 
 
-def broker(tmp_path: Path, spec: leaf.LeafSpec) -> Files:
+def broker(tmp_path: Path, spec: profiles.LeafSpec) -> Files:
     """A broker's store signed by the authorities of this module."""
     files = Files(tmp_path / "broker", spec, StoreType.PEM)
     made = KEYRING.issue(spec, AUTHORITIES.current(spec.authority, NOW), YEAR, NOW)
@@ -398,16 +399,16 @@ def broker(tmp_path: Path, spec: leaf.LeafSpec) -> Files:
 
 class BundleFiles(Files):
     def __init__(self, bundle: Bundle) -> None:
-        self.paths = stores.StorePaths(
+        self.paths = keystores.StorePaths(
             str(bundle.folder / "keystore.pem"), str(bundle.folder / "truststore.pem")
         )
 
 
 @pytest.mark.parametrize("operator", [False, True])
 def test_bundle_connects_to_its_listener_and_to_no_other(tmp_path: Path, operator: bool) -> None:
-    internal = broker(tmp_path, leaf.broker_internal(CLUSTER, "kafka1"))
+    internal = broker(tmp_path, profiles.broker_internal(CLUSTER, "kafka1"))
     (tmp_path / "second").mkdir()
-    clients = broker(tmp_path / "second", leaf.broker_client_listener(CLUSTER, "kafka1"))
+    clients = broker(tmp_path / "second", profiles.broker_client_listener(CLUSTER, "kafka1"))
     mine, other = (internal, clients) if operator else (clients, internal)
     bundle = BundleFiles(make(tmp_path / "c", operator=operator))
     handshake(mine, bundle, "kafka1")

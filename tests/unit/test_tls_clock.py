@@ -4,7 +4,7 @@ from types import SimpleNamespace
 
 import pytest
 
-from strongbox.roles.tls import part
+from strongbox.roles.tls import role
 
 
 @pytest.mark.parametrize(
@@ -17,5 +17,5 @@ from strongbox.roles.tls import part
     ],
 )
 def test_a_clock_that_is_certainly_off_is_found(monkeypatch, ahead, wrong):
-    monkeypatch.setattr(part, "recall", lambda *_: ahead)
-    assert part.Certificates(SimpleNamespace(name="kafka1"))._clock() == wrong
+    monkeypatch.setattr(role, "recall", lambda *_: ahead)
+    assert role.Certificates(SimpleNamespace(name="kafka1"))._clock() == wrong

@@ -15,17 +15,18 @@ from cryptography.x509.oid import ExtendedKeyUsageOID, NameOID
 from hypothesis import given
 from hypothesis import strategies as st
 
-from strongbox.roles.tls import client_bundle, external, identities, keys, leaf, reading, stores
+from strongbox.roles.tls import client_bundle, store_state
 from strongbox.roles.tls.certificates import HostCertificates, Store
-from strongbox.roles.tls.external import External, ExternalError
-from strongbox.roles.tls.findings import Reason, StoreObservation, StoreWanted
-from strongbox.roles.tls.identities import Identity
-from strongbox.roles.tls.keys import KeyType, PrivateKey
-from strongbox.roles.tls.leaf import AuthorityName
+from strongbox.roles.tls.pki import external_ca, issued_certificates, keys, keystores, profiles
+from strongbox.roles.tls.pki.external_ca import External, ExternalError
+from strongbox.roles.tls.pki.issued_certificates import Identity
+from strongbox.roles.tls.pki.keys import KeyType, PrivateKey
+from strongbox.roles.tls.pki.profiles import AuthorityName
 from strongbox.roles.tls.plan import decide
-from strongbox.roles.tls.rotation.members import successions
+from strongbox.roles.tls.rotation.participants import successions
 from strongbox.roles.tls.rotation.plan import Step, foresee
 from strongbox.roles.tls.settings import TlsSettings
+from strongbox.roles.tls.store_diff import Reason, StoreObservation, StoreWanted
 from tests import signing_ca
 from tests.examples import examples
 from tests.signing_ca import DAY, pem
@@ -38,7 +39,7 @@ ISSUING = ROOT.subordinate("Bank issuing", LONG_AGO)
 OTHER_ROOT = signing_ca.root("Bank root 2", LONG_AGO)
 OWN, OWN_KEY = make_authority(AuthorityName.CLIENTS)
 OWN_ONLY = (OWN.certificate,)
-SPEC = leaf.broker_client_listener(CLUSTER, "kafka1", ["10.0.0.1"], ["lb.bank.test"])
+SPEC = profiles.broker_client_listener(CLUSTER, "kafka1", ["10.0.0.1"], ["lb.bank.test"])
 FOLDER = Path("ca/payments/external")
 
 
@@ -59,7 +60,7 @@ def wanted(answer=b"", asked=b"", **changes):
 
 def store(key, chain, new=None):
     return StoreObservation(
-        True, stores.read_pem(chain), keys.spki_sha256(key), True,
+        True, keystores.read_pem(chain), keys.spki_sha256(key), True,
         (OWN.certificate,),
         new_spki_sha256=keys.spki_sha256(new) if new else "",
     )  # fmt: skip
@@ -103,7 +104,7 @@ def test_what_was_signed_is_taken_in_the_right_order(answer):
 
 
 def test_a_host_may_be_known_by_its_address():
-    spec = leaf.broker_client_listener(CLUSTER, "10.0.0.1")
+    spec = profiles.broker_client_listener(CLUSTER, "10.0.0.1")
     asked = request(NEW_KEY, spec)
     answer = pem(ISSUING.sign(asked, NOW), INTERMEDIATE)
     of_address = replace(wanted(answer, asked, hostname="10.0.0.1"), spec=spec)
@@ -181,7 +182,7 @@ FAULTS = {
         signed(INTERMEDIATE, names=[x509.DNSName("kafka1")]),
         "+DNS:lb.bank.test",
     ),
-    "for clients": (signed(INTERMEDIATE, usages=[leaf.CLIENT_AUTH]), "+serverAuth"),
+    "for clients": (signed(INTERMEDIATE, usages=[profiles.CLIENT_AUTH]), "+serverAuth"),
     "not for signing": (signed(INTERMEDIATE, signs=False), "+digitalSignature"),
     "not valid yet": (
         signed(INTERMEDIATE, start=NOW + DAY),
@@ -279,7 +280,10 @@ def test_authorities_are_judged_as_by_applications(organization, accepted, host)
 
 @pytest.mark.parametrize(
     "purpose",
-    [x509.ExtendedKeyUsage([ExtendedKeyUsageOID.CODE_SIGNING]), leaf.key_usage(KeyType.EC_P256)],
+    [
+        x509.ExtendedKeyUsage([ExtendedKeyUsageOID.CODE_SIGNING]),
+        profiles.key_usage(KeyType.EC_P256),
+    ],
 )
 def test_an_issuer_for_other_purposes_is_refused(purpose):
     root = _plain(None)
@@ -362,7 +366,7 @@ def test_an_answer_that_cannot_be_kept(tmp_path):
     outside = External(tmp_path, "kafka1.test", ())
     outside.answer_path.mkdir()
     with pytest.raises(ExternalError, match=r"kafka1\.test\.crt: Is a directory"):
-        external.write_answer(outside, ())
+        external_ca.write_answer(outside, ())
 
 
 @pytest.mark.parametrize("chain", [(GOOD, INTERMEDIATE), (ROOT.sign(ASKED, NOW),)])
@@ -379,12 +383,12 @@ def test_our_own_authority_takes_over_again(tmp_path, chain):
     authorities = replace(make_cluster()[0], folder=tmp_path)
     reissued = signing_ca.root("Bank root", LONG_AGO).root
     seen = {"client": replace(store(NEW_KEY, pem(*chain)), trusted=(reissued,))}
-    assert reading.strangers(host, seen, authorities, NOW) == {"client": ""}
+    assert store_state.strangers(host, seen, authorities, NOW) == {"client": ""}
 
 
 def test_only_roots_are_trusted(tmp_path):
     with pytest.raises(ExternalError, match=r"trusted\.pem has no valid root: put"):
-        external.load(tmp_path, "kafka1", [], NOW)
+        external_ca.load(tmp_path, "kafka1", [], NOW)
     (tmp_path / "external").mkdir()
     trusted = tmp_path / "external" / "trusted.pem"
     for content, reason in (
@@ -394,11 +398,11 @@ def test_only_roots_are_trusted(tmp_path):
     ):
         trusted.write_bytes(content)
         with pytest.raises(ExternalError, match=reason):
-            external.load(tmp_path, "kafka1", [], NOW)
+            external_ca.load(tmp_path, "kafka1", [], NOW)
     trusted.write_bytes(pem(ROOT.root, OTHER_ROOT.root))
-    assert external.load(tmp_path, "kafka1", [], NOW).roots == (ROOT.root, OTHER_ROOT.root)
+    assert external_ca.load(tmp_path, "kafka1", [], NOW).roots == (ROOT.root, OTHER_ROOT.root)
     with pytest.raises(ExternalError, match="no valid root"):
-        external.load(tmp_path, "kafka1", [], NOW + 4000 * DAY)
+        external_ca.load(tmp_path, "kafka1", [], NOW + 4000 * DAY)
 
 
 @dataclass
@@ -446,7 +450,7 @@ class Site:
             return False
         key, chain = self.keystore
         outside = wanted().external
-        certificates = stores.read_pem(chain)
+        certificates = keystores.read_pem(chain)
         return outside.verified(certificates, NOW)[-1] == ROOT.root and keys.spki_sha256(
             certificates[0]
         ) == keys.spki_sha256(key)
@@ -493,9 +497,9 @@ def test_applications_are_told_of_the_root_and_operators_are_not(tmp_path):
             client_bundle.Client(f"a{operator}", operator),
             client_bundle.Issuer(authorities, keyring, YEAR, NOW),
         )
-        trusted = stores.read_pem((made.folder / "truststore.pem").read_bytes())
+        trusted = keystores.read_pem((made.folder / "truststore.pem").read_bytes())
         assert (ROOT.root in trusted) is not operator
-    on_record = {item.name: item.trusts for item in identities.load(tmp_path)}
+    on_record = {item.name: item.trusts for item in issued_certificates.load(tmp_path)}
     assert ROOT.root in on_record["aFalse"]
 
 
@@ -530,7 +534,7 @@ def trusted_by_a_listener(folder, content, now=NOW):
     authorities, _ = make_cluster()
     known = {AuthorityName.CLIENTS: (OWN,)}
     authorities = replace(authorities, generations={**authorities.generations, **known})
-    return {*reading._trusted(Store(SPEC, issuers=str(file)), authorities, now)}
+    return {*store_state._trusted(Store(SPEC, issuers=str(file)), authorities, now)}
 
 
 COMPANY = [ROOT.root, ISSUING.certificate]

@@ -11,11 +11,11 @@ from cryptography import x509
 from cryptography.hazmat.primitives.serialization import Encoding
 
 from strongbox.roles.custody import backend
-from strongbox.roles.tls import stores
 from strongbox.roles.tls.check_client import Problem, pem_in
-from strongbox.roles.tls.external import External, ExternalError
-from strongbox.roles.tls.findings import Reason
+from strongbox.roles.tls.pki import keystores
+from strongbox.roles.tls.pki.external_ca import External, ExternalError
 from strongbox.roles.tls.plan import decide
+from strongbox.roles.tls.store_diff import Reason
 from tests.signing_ca import DAY, pem
 from tests.unit.test_tls_external import (
     ASKED,
@@ -45,7 +45,7 @@ def signed(folder, key=P256, extensions="basicConstraints=CA:FALSE", digest=""):
     ):
         subprocess.run(["openssl", *command.split()], cwd=folder, check=True, capture_output=True)
     root, host = (
-        stores.read_pem((folder / name).read_bytes())[0] for name in ("ca.pem", "host.pem")
+        keystores.read_pem((folder / name).read_bytes())[0] for name in ("ca.pem", "host.pem")
     )
     return root, host, datetime.datetime.now(datetime.UTC) + DAY
 
@@ -116,13 +116,13 @@ FORMS = {
 
 @pytest.mark.parametrize("form", FORMS)
 def test_certificates_are_read_in_each_form(form):
-    assert stores.read_delivered(FORMS[form]()) == (GOOD, INTERMEDIATE)
+    assert keystores.read_delivered(FORMS[form]()) == (GOOD, INTERMEDIATE)
 
 
 @pytest.mark.parametrize("blanks", range(3))
 def test_encoded_pem_is_read_with_any_padding(blanks):
     text = b"crt: %b\nkind: Secret\n" % b64encode(pem(GOOD).strip() + b" " * blanks)
-    assert stores.read_delivered(text) == (GOOD,)
+    assert keystores.read_delivered(text) == (GOOD,)
 
 
 @pytest.mark.parametrize("content", [lambda: GOOD.public_bytes(Encoding.DER), trustout])

@@ -4,9 +4,9 @@ from click.testing import CliRunner
 from strongbox.cli import main
 from strongbox.cli.client import _forget, _recorded
 from strongbox.cli.command import OneLine
-from strongbox.roles.tls import identities
-from strongbox.roles.tls.identities import Identity, IdentityError
-from strongbox.roles.tls.leaf import AuthorityName, client
+from strongbox.roles.tls.pki import issued_certificates
+from strongbox.roles.tls.pki.issued_certificates import Identity, IdentityError
+from strongbox.roles.tls.pki.profiles import AuthorityName, client
 
 from .tls_support import CLUSTER, NOW, YEAR, make_cluster
 
@@ -17,28 +17,28 @@ ISSUER = AUTHORITIES.generations[AuthorityName.CLIENTS][0]
 def give(folder, name, operator=False):
     leaf = KEYRING.issue(client(CLUSTER, name), ISSUER, YEAR, NOW)
     identity = Identity(name, operator, leaf.certificate, (ISSUER.certificate,))
-    identities.record(folder, identity)
+    issued_certificates.record(folder, identity)
     return identity
 
 
 def test_what_was_recorded_is_found(tmp_path):
     given = [give(tmp_path, "admin"), give(tmp_path, "admin", operator=True)]
-    found = identities.load(tmp_path)
+    found = issued_certificates.load(tmp_path)
     assert list(found) == given
-    assert identities.named(found, "admin") == given[0]
-    assert identities.named(found, "admin@operators") == given[1]
+    assert issued_certificates.named(found, "admin") == given[0]
+    assert issued_certificates.named(found, "admin@operators") == given[1]
     with pytest.raises(
         IdentityError, match="amdin is not in the list of issued certificates: did you mean admin"
     ):
-        identities.named(found, "amdin")
+        issued_certificates.named(found, "amdin")
     with pytest.raises(IdentityError, match="strongbox certs"):
-        identities.named([], "admin")
+        issued_certificates.named([], "admin")
 
 
 def test_the_newest_of_a_name_counts(tmp_path):
     before, now = give(tmp_path, "orders"), give(tmp_path, "orders")
     assert before != now
-    assert list(identities.load(tmp_path)) == [now]
+    assert list(issued_certificates.load(tmp_path)) == [now]
     assert not now.ended(NOW)
     assert now.ended(NOW + 2 * YEAR)
 
@@ -46,7 +46,7 @@ def test_the_newest_of_a_name_counts(tmp_path):
 def test_a_record_is_read_however_it_was_saved(tmp_path):
     given, path = give(tmp_path, "orders"), tmp_path / "issued/client-orders.pem"
     path.write_text(path.read_text(), "utf-16")
-    assert list(identities.load(tmp_path)) == [given]
+    assert list(issued_certificates.load(tmp_path)) == [given]
 
 
 def test_a_damaged_record_is_told(tmp_path):
@@ -55,14 +55,14 @@ def test_a_damaged_record_is_told(tmp_path):
     with pytest.raises(
         IdentityError, match=r"client-orders\.pem: holds no certificate: .*or remove it"
     ):
-        identities.load(tmp_path)
+        issued_certificates.load(tmp_path)
 
 
 def test_forget_takes_one_off_the_record(tmp_path):
     give(tmp_path, "orders")
     kept = give(tmp_path, "orders", operator=True)
     _forget(tmp_path, "orders", operator=False)
-    assert list(identities.load(tmp_path)) == [kept]
+    assert list(issued_certificates.load(tmp_path)) == [kept]
     with pytest.raises(IdentityError, match="did you mean orders@operators"):
         _forget(tmp_path, "orders", operator=False)
 

@@ -7,9 +7,9 @@ from cryptography import x509
 from hypothesis import given
 from hypothesis import strategies as st
 
-from strongbox.roles.tls import keys, leaf
-from strongbox.roles.tls.keys import KeyType
-from strongbox.roles.tls.leaf import CLIENT_AUTH, SERVER_AUTH, AuthorityName, LeafError
+from strongbox.roles.tls.pki import keys, profiles
+from strongbox.roles.tls.pki.keys import KeyType
+from strongbox.roles.tls.pki.profiles import CLIENT_AUTH, SERVER_AUTH, AuthorityName, LeafError
 from tests.examples import examples
 
 from .tls_support import CLUSTER, NOW, YEAR, make_authority
@@ -20,43 +20,43 @@ MINUTE = datetime.timedelta(minutes=1)
 
 def issue(spec, now=NOW, lifetime=YEAR):
     item, key = ISSUERS[spec.authority]
-    return leaf.issue(spec, item.certificate, key, lifetime, now)
+    return profiles.issue(spec, item.certificate, key, lifetime, now)
 
 
 # The contract with ZooKeeper, Kafka and their principals: who issues, subject, usages, names.
 SPECS = [
     (
-        leaf.zookeeper_server(CLUSTER, "zk1", ["10.0.0.1", "fd00::1"]),
+        profiles.zookeeper_server(CLUSTER, "zk1", ["10.0.0.1", "fd00::1"]),
         ("zookeeper", "CN=zk1,OU=zookeepers,O=payments"),
         {SERVER_AUTH, CLIENT_AUTH},
         (["zk1"], ["10.0.0.1", "fd00::1"]),
     ),
     (
-        leaf.broker_internal(CLUSTER, "kafka1", ["10.0.0.2"]),
+        profiles.broker_internal(CLUSTER, "kafka1", ["10.0.0.2"]),
         ("cluster", "CN=kafka1,OU=brokers,O=payments"),
         {SERVER_AUTH, CLIENT_AUTH},
         (["kafka1"], ["10.0.0.2"]),
     ),
     (
-        leaf.broker_client_listener(CLUSTER, "kafka1", ["10.0.0.2"], ["lb.example", "kafka1"]),
+        profiles.broker_client_listener(CLUSTER, "kafka1", ["10.0.0.2"], ["lb.example", "kafka1"]),
         ("clients", "CN=kafka1,OU=brokers,O=payments"),
         {SERVER_AUTH},
         (["kafka1", "lb.example"], ["10.0.0.2"]),
     ),
     (
-        leaf.broker_zookeeper_client(CLUSTER),
+        profiles.broker_zookeeper_client(CLUSTER),
         ("zookeeper", "CN=brokers,OU=brokers,O=payments"),
         {CLIENT_AUTH},
         ([], []),
     ),
     (
-        leaf.operator(CLUSTER, "admin"),
+        profiles.operator(CLUSTER, "admin"),
         ("cluster", "CN=admin,OU=operators,O=payments"),
         {CLIENT_AUTH},
         ([], []),
     ),
     (
-        leaf.client(CLUSTER, "orders"),
+        profiles.client(CLUSTER, "orders"),
         ("clients", "CN=orders,OU=clients,O=payments"),
         {CLIENT_AUTH},
         ([], []),
@@ -85,7 +85,7 @@ def test_each_certificate_says_exactly_what_was_agreed(spec, identity, usages, n
 
 @pytest.mark.parametrize("key_type", KeyType)
 def test_extensions(key_type):
-    made = issue(replace(leaf.broker_internal(CLUSTER, "kafka1"), key_type=key_type))
+    made = issue(replace(profiles.broker_internal(CLUSTER, "kafka1"), key_type=key_type))
     certificate = made.certificate
     assert keys.type_of(certificate.public_key()) is key_type
     assert keys.spki_sha256(made.key) == keys.spki_sha256(certificate)
@@ -106,14 +106,14 @@ def test_extensions(key_type):
 
 
 def test_key_pem_is_plain_pkcs8():
-    made = issue(leaf.client(CLUSTER, "orders"))
+    made = issue(profiles.client(CLUSTER, "orders"))
     key = keys.to_pem(made.key)
     assert key.startswith(b"-----BEGIN PRIVATE KEY-----\n")
     assert keys.spki_sha256(keys.from_pem(key)) == keys.spki_sha256(made.certificate)
 
 
 def test_two_certificates_share_neither_key_nor_serial():
-    spec = leaf.client(CLUSTER, "orders")
+    spec = profiles.client(CLUSTER, "orders")
     first, second = issue(spec).certificate, issue(spec).certificate
     assert first.serial_number != second.serial_number
     assert keys.spki_sha256(first) != keys.spki_sha256(second)
@@ -128,7 +128,7 @@ def test_a_leaf_lies_within_its_authority(age, days):
     now = NOW + age * MINUTE
     issuer = ISSUERS[AuthorityName.CLIENTS][0].certificate
     lifetime = datetime.timedelta(days=days)
-    made = issue(leaf.client(CLUSTER, "orders"), now, lifetime).certificate
+    made = issue(profiles.client(CLUSTER, "orders"), now, lifetime).certificate
     assert issuer.not_valid_before_utc <= made.not_valid_before_utc <= now
     assert now - made.not_valid_before_utc <= 60 * MINUTE
     assert made.not_valid_after_utc == min(now + lifetime, issuer.not_valid_after_utc)
@@ -137,24 +137,24 @@ def test_a_leaf_lies_within_its_authority(age, days):
 
 def test_an_authority_about_to_end_issues_nothing():
     end = ISSUERS[AuthorityName.CLIENTS][0].certificate.not_valid_after_utc
-    spec = leaf.client(CLUSTER, "orders")
+    spec = profiles.client(CLUSTER, "orders")
     issue(spec, end - datetime.timedelta(hours=25))
     with pytest.raises(LeafError, match=r"CN=payments clients CA g1.*rotate the CA first"):
         issue(spec, end - datetime.timedelta(hours=23))
 
 
 def test_a_name_longer_than_a_subject_holds():
-    issue(leaf.broker_internal(CLUSTER, "a" * 64))
+    issue(profiles.broker_internal(CLUSTER, "a" * 64))
     with pytest.raises(LeafError, match="longer than 64"):
-        issue(leaf.broker_internal(CLUSTER, "a" * 65))
+        issue(profiles.broker_internal(CLUSTER, "a" * 65))
 
 
 def test_names_keep_their_order_without_repetition():
-    spec = leaf.broker_client_listener(CLUSTER, "k1", ["10.0.0.1", "10.0.0.1"], ["b", "a", "b"])
+    spec = profiles.broker_client_listener(CLUSTER, "k1", ["10.0.0.1", "10.0.0.1"], ["b", "a", "b"])
     address = x509.IPAddress(ipaddress.ip_address("10.0.0.1"))
     assert spec.general_names == [*map(x509.DNSName, ("k1", "b", "a")), address]
 
 
 def test_repr_shows_no_key():
-    made = issue(leaf.client(CLUSTER, "orders"))
+    made = issue(profiles.client(CLUSTER, "orders"))
     assert "key" not in repr(made).lower().replace("keytype", "")

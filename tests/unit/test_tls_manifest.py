@@ -12,35 +12,34 @@ import pytest
 
 from strongbox.operator_io import atomic_write
 from strongbox.roles.messages import signing_keys
-from strongbox.roles.tls import (
-    anchors,
-    authority,
-    identities,
-    keys,
-    leaf,
-    manifest,
-    new_authority,
-    part,
-    statement,
-)
-from strongbox.roles.tls.authority import AuthorityError, Keyring, Stage
+from strongbox.roles.tls import role, trust_anchors
 from strongbox.roles.tls.certificates import HostCertificates, Store
-from strongbox.roles.tls.findings import StoreObservation
-from strongbox.roles.tls.keys import KeyType
-from strongbox.roles.tls.leaf import AuthorityName
-from strongbox.roles.tls.manifest import ManifestError
-from strongbox.roles.tls.passphrase import Passphrase
+from strongbox.roles.tls.pki import (
+    authority,
+    ca_lifecycle,
+    issued_certificates,
+    keys,
+    manifest,
+    profiles,
+    signed_statement,
+)
+from strongbox.roles.tls.pki.authority import AuthorityError, Keyring, Stage
+from strongbox.roles.tls.pki.keys import KeyType
+from strongbox.roles.tls.pki.manifest import ManifestError
+from strongbox.roles.tls.pki.passphrase import Passphrase
+from strongbox.roles.tls.pki.profiles import AuthorityName
+from strongbox.roles.tls.pki.signed_statement import Statement
 from strongbox.roles.tls.settings import TlsSettings
-from strongbox.roles.tls.statement import Statement
+from strongbox.roles.tls.store_diff import StoreObservation
 
 from .ca_directory import NOW, PASSPHRASE, as_released, load, plant, remove_manifests, rotate
 from .tls_support import CLUSTER, YEAR, FastAge, make_authority, pem
 
 NAME = AuthorityName.CLUSTER
 SPECS = {
-    AuthorityName.CLUSTER: leaf.broker_internal(CLUSTER, "kafka1"),
-    AuthorityName.CLIENTS: leaf.broker_client_listener(CLUSTER, "kafka1"),
-    AuthorityName.ZOOKEEPER: leaf.broker_zookeeper_client(CLUSTER),
+    AuthorityName.CLUSTER: profiles.broker_internal(CLUSTER, "kafka1"),
+    AuthorityName.CLIENTS: profiles.broker_client_listener(CLUSTER, "kafka1"),
+    AuthorityName.ZOOKEEPER: profiles.broker_zookeeper_client(CLUSTER),
 }
 LIVE = [Stage.ANNOUNCED, Stage.OFFERED, Stage.ISSUING]
 NO_PASSPHRASE = Keyring(lambda: pytest.fail("the passphrase was read"))
@@ -50,8 +49,8 @@ NO_PASSPHRASE = Keyring(lambda: pytest.fail("the passphrase was read"))
 def folder(tmp_path, monkeypatch):
     monkeypatch.setattr(os, "fsync", lambda _: None)
     monkeypatch.setattr(pyrage, "passphrase", FastAge)
-    monkeypatch.setattr(part, "now", lambda: NOW)
-    return new_authority.create(tmp_path / "ca", CLUSTER, PASSPHRASE, NOW).folder
+    monkeypatch.setattr(role, "now", lambda: NOW)
+    return ca_lifecycle.create(tmp_path / "ca", CLUSTER, PASSPHRASE, NOW).folder
 
 
 def keyring():
@@ -74,10 +73,10 @@ class Host:
         }
 
     def prove(self, keys=None):
-        anchors.prove(self.certificates, self.seen, load(self.folder), NOW, keys or keyring())
+        trust_anchors.prove(self.certificates, self.seen, load(self.folder), NOW, keys or keyring())
 
     def verify(self):
-        return part.authentication_failures(self.certificates, self.seen)
+        return role.authentication_failures(self.certificates, self.seen)
 
     def refuses(self, reason):
         with pytest.raises(AuthorityError, match=reason):
@@ -95,7 +94,7 @@ def retire_first(folder):
     """Finish a rotation. Return the manifest from before g1 was retired."""
     rotate(folder, NAME, Stage.ISSUING)
     before = manifest.path_of(folder, NAME).read_bytes()
-    new_authority.advance(load(folder).generation(NAME, 1), Stage.RETIRED)
+    ca_lifecycle.advance(load(folder).generation(NAME, 1), Stage.RETIRED)
     assert manifest.load(load(folder), NAME, NOW).lists_retired_as_trusted
     manifest.update(load(folder), NAME, keyring(), NOW)
     assert not manifest.load(load(folder), NAME, NOW).lists_retired_as_trusted
@@ -106,11 +105,11 @@ def retire_first(folder):
 def test_a_signature_covers_the_type_and_every_entry(key_type):
     item, key = make_authority(NAME, key_type=key_type)
     data = Statement("a", frozenset({"b", "c"})).signed_with([key]).encode()
-    assert statement.parse(data.decode().encode("utf-16")).is_signed_by(item.certificate)
-    assert not statement.parse(data).is_signed_by(make_authority(NAME)[0].certificate)
+    assert signed_statement.parse(data.decode().encode("utf-16")).is_signed_by(item.certificate)
+    assert not signed_statement.parse(data).is_signed_by(make_authority(NAME)[0].certificate)
     for change in ({"type": "b"}, {"entries": ["b"]}, {"entries": ["b", "c", "d"]}):
         changed = json.dumps(json.loads(data) | change).encode()
-        assert not statement.parse(changed).is_signed_by(item.certificate)
+        assert not signed_statement.parse(changed).is_signed_by(item.certificate)
 
 
 @pytest.mark.parametrize(
@@ -171,7 +170,7 @@ def test_a_replaced_g1_that_signs_the_real_g2_is_refused(folder):
 
 def test_a_new_host_refuses_a_replaced_directory(folder):
     shutil.rmtree(folder)
-    new_authority.create(folder.parent, CLUSTER, Passphrase("somebody else's words"), NOW)
+    ca_lifecycle.create(folder.parent, CLUSTER, Passphrase("somebody else's words"), NOW)
     Host(folder, new=True).refuses("the passphrase does not decrypt .* is not trusted")
 
 
@@ -191,7 +190,7 @@ def test_a_leaked_retired_key_signs_no_new_generation(folder):
     leaked = keyring().key(load(folder).generation(NAME, 1))
     retire_first(folder)
     host = Host(folder)
-    certificate = new_authority.self_signed(CLUSTER, NAME, 3, leaked, 9, NOW)
+    certificate = ca_lifecycle.self_signed(CLUSTER, NAME, 3, leaked, 9, NOW)
     (folder / "cluster-g3.crt").write_bytes(pem(certificate))
     shutil.copy(folder / "cluster-g1.key.age", folder / "cluster-g3.key.age")
     forge(folder, NAME, leaked)
@@ -240,11 +239,11 @@ def test_the_issuer_of_a_host_s_certificate_replaces_a_lost_truststore(folder):
 def test_an_expired_generation_signs_its_successor(folder, released):
     shutil.rmtree(folder)
     then = NOW - datetime.timedelta(days=9)
-    expired = new_authority.create(folder.parent, CLUSTER, PASSPHRASE, then, days=1)
+    expired = ca_lifecycle.create(folder.parent, CLUSTER, PASSPHRASE, then, days=1)
     if released:
         as_released(folder)
     rotate(folder, NAME, Stage.ISSUING)
-    new_authority.advance(load(folder).generation(NAME, 1), Stage.RETIRED)
+    ca_lifecycle.advance(load(folder).generation(NAME, 1), Stage.RETIRED)
     anchor = [expired.generation(NAME, 1).certificate]
     manifest.load(load(folder), NAME, NOW).prove(NO_PASSPHRASE, anchor)
 
@@ -264,7 +263,7 @@ def test_a_killed_rotation_leaves_a_valid_directory(folder, monkeypatch, killed_
 
     with monkeypatch.context() as patch, pytest.raises(KeyboardInterrupt):
         patch.setattr(atomic_write, "sync_folder", sync_folder)
-        new_authority.announce(load(folder), NAME, PASSPHRASE, NOW)
+        ca_lifecycle.announce(load(folder), NAME, PASSPHRASE, NOW)
     host.prove(NO_PASSPHRASE)
     key = (folder / "cluster-g2.key.age").read_bytes()
     has_certificate = killed_at == 3
@@ -307,7 +306,7 @@ def plant_expired(folder):
     key = plant(folder, NAME, 1)
 
     def certify(days):
-        made = new_authority.self_signed(CLUSTER, NAME, 1, key, days, NOW - datetime.timedelta(9))
+        made = ca_lifecycle.self_signed(CLUSTER, NAME, 1, key, days, NOW - datetime.timedelta(9))
         (folder / "cluster-g1.crt").write_bytes(pem(made))
 
     certify(1)
@@ -358,7 +357,7 @@ def test_a_later_ca_gets_the_passphrase_of_the_rotated_ones(folder):
     for path in folder.glob("zookeeper*"):
         path.unlink()
     with pytest.raises(authority.WrongPassphrase):
-        new_authority.create(folder.parent, CLUSTER, Passphrase("a mistyped passphrase"), NOW)
+        ca_lifecycle.create(folder.parent, CLUSTER, Passphrase("a mistyped passphrase"), NOW)
 
 
 @pytest.mark.parametrize("line", ["compression: lz4\\", "location: /a\vssl.truststore.location=/b"])
@@ -366,8 +365,8 @@ def test_a_record_cannot_add_lines_to_a_bundle(folder, line):
     (folder / "issued").mkdir()
     certificate = pem(load(folder).generation(NAME, 1).certificate)
     (folder / "issued/client-app.pem").write_bytes(f"{line}\n".encode() + certificate * 2)
-    with pytest.raises(identities.IdentityError, match="records an invalid 'out'"):
-        identities.load(folder)
+    with pytest.raises(issued_certificates.IdentityError, match="records an invalid 'out'"):
+        issued_certificates.load(folder)
 
 
 def test_a_key_left_by_someone_with_the_passphrase_is_reported_and_not_used(folder):
@@ -382,7 +381,7 @@ def test_a_key_left_by_someone_with_the_passphrase_is_reported_and_not_used(fold
 
 def test_a_successor_cannot_have_the_key_that_it_replaces(folder):
     host, key = Host(folder), keyring().key(load(folder).generation(NAME, 1))
-    made = new_authority.self_signed(CLUSTER, NAME, 2, key, 99, NOW)
+    made = ca_lifecycle.self_signed(CLUSTER, NAME, 2, key, 99, NOW)
     (folder / "cluster-g2.announced.crt").write_bytes(pem(made))
     shutil.copy(folder / "cluster-g1.key.age", folder / "cluster-g2.key.age")
     forge(folder, NAME, key)

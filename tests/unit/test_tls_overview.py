@@ -4,13 +4,13 @@ import datetime
 import pytest
 
 from strongbox.engine.listener import Listener
-from strongbox.roles.tls import overview
-from strongbox.roles.tls.authority import Authorities, Stage
+from strongbox.roles.tls import expiry_report
 from strongbox.roles.tls.facts import Served
-from strongbox.roles.tls.findings import StoreObservation
-from strongbox.roles.tls.identities import Identity
-from strongbox.roles.tls.leaf import AuthorityName, broker_internal, client
+from strongbox.roles.tls.pki.authority import Authorities, Stage
+from strongbox.roles.tls.pki.issued_certificates import Identity
+from strongbox.roles.tls.pki.profiles import AuthorityName, broker_internal, client
 from strongbox.roles.tls.settings import TlsSettings
+from strongbox.roles.tls.store_diff import StoreObservation
 from tests import signing_ca
 
 from .tls_support import CLUSTER, NOW, YEAR, make_authority, make_cluster
@@ -49,7 +49,9 @@ def store(leaf=LEAF):
     ],
 )
 def test_a_store_over_time(days, problem, remedy):
-    (entry,) = overview.of_stores("kafka1", {BASE: store()}, 1 / 3, NOW + days * DAY, {BASE: ""})
+    (entry,) = expiry_report.of_stores(
+        "kafka1", {BASE: store()}, 1 / 3, NOW + days * DAY, {BASE: ""}
+    )
     assert (entry.name, entry.certificate, entry.problem) == ("internal", LEAF.certificate, problem)
     assert entry.remedy.endswith(remedy)
     assert bool(entry.remedy) == bool(problem)
@@ -57,13 +59,13 @@ def test_a_store_over_time(days, problem, remedy):
 
 def test_a_store_without_a_certificate():
     seen = {BASE: StoreObservation(), "/b": StoreObservation(keystore=True)}
-    found = overview.of_stores("kafka1", seen, 0.3, NOW, dict.fromkeys(seen, ""))
+    found = expiry_report.of_stores("kafka1", seen, 0.3, NOW, dict.fromkeys(seen, ""))
     assert [entry.problem for entry in found] == ["there is none", "cannot be read"]
 
 
 def test_a_store_of_authorities_that_are_not_here():
     strangers = {BASE: "trusts CN=other, which is not in the CA directory"}
-    (entry,) = overview.of_stores("kafka1", {BASE: store()}, 0.3, NOW, strangers)
+    (entry,) = expiry_report.of_stores("kafka1", {BASE: store()}, 0.3, NOW, strangers)
     assert entry.problem == strangers[BASE]
     assert "newest copy" in entry.remedy
 
@@ -71,9 +73,9 @@ def test_a_store_of_authorities_that_are_not_here():
 def test_a_store_whose_authority_was_replaced():
     """As on a host that was left out: others refuse it, though its certificate has not ended."""
     retired = [ISSUER.certificate]
-    (entry,) = overview.of_stores("kafka1", {BASE: store()}, 0.3, NOW, {BASE: ""}, retired)
+    (entry,) = expiry_report.of_stores("kafka1", {BASE: store()}, 0.3, NOW, {BASE: ""}, retired)
     assert entry.problem == "its CA was replaced"
-    assert entry.remedy == overview.RENEW
+    assert entry.remedy == expiry_report.RENEW
 
 
 PORTS = [(BASE, Listener(port, "kafka", "cluster")) for port in (9093, 9094, 9095)]
@@ -82,7 +84,7 @@ LEADER_S = BASE, Listener(2888, "quorum", "zookeeper", optional=True)
 
 def ports(served, seen=None):
     shown_on = [PORTS[0], LEADER_S]
-    return list(overview.of_ports("kafka1", {BASE: seen or store()}, shown_on, {9093: served}))
+    return list(expiry_report.of_ports("kafka1", {BASE: seen or store()}, shown_on, {9093: served}))
 
 
 def test_a_port_that_shows_what_is_on_disk():
@@ -103,7 +105,7 @@ def test_ports_that_differ_from_the_disk():
 
 def test_silent_ports_are_those_that_should_answer():
     answers = {9093: Served(LEAF.certificate), 9094: Served(None)}
-    assert overview.silent([*PORTS, LEADER_S], answers) == [9094, 9095]
+    assert expiry_report.silent([*PORTS, LEADER_S], answers) == [9094, 9095]
 
 
 def with_generations(*stages):
@@ -130,7 +132,7 @@ def test_an_authority_is_due_when_it_would_shorten_what_it_issues():
     authorities = with_generations(Stage.RETIRED, Stage.ISSUING)
 
     def due(days):
-        found = overview.of_authorities(authorities, settings, NOW + days * DAY)
+        found = expiry_report.of_authorities(authorities, settings, NOW + days * DAY)
         return [entry.name for entry in found if entry.problem == "renewal is due"]
 
     assert due(3549) == []
@@ -141,10 +143,10 @@ def test_an_authority_outside_is_to_be_followed_by_another():
     company = signing_ca.root("Bank root", NOW, days=1000)
 
     def told(days, *others):
-        entry, *_ = overview.of_issuers(
+        entry, *_ = expiry_report.of_issuers(
             "company.pem", [company.certificate, *others], TlsSettings(), NOW + days * DAY
         )
-        assert (entry.kind, entry.name) == (overview.Kind.AUTHORITY, "Bank root")
+        assert (entry.kind, entry.name) == (expiry_report.Kind.AUTHORITY, "Bank root")
         return entry.problem, entry.remedy
 
     assert told(600) == ("", "")
@@ -171,7 +173,7 @@ def test_an_identity_is_renewed_with_its_authority(stages, well):
     issuer = AUTHORITIES.generations[AuthorityName.CLIENTS][0]
     leaf = KEYRING.issue(client(CLUSTER, "orders"), issuer, YEAR, NOW)
     identity = Identity("orders", False, leaf.certificate, (issuer.certificate,))
-    (entry,) = overview.of_identities([identity], with_generations(*stages), 1 / 3, NOW)
+    (entry,) = expiry_report.of_identities([identity], with_generations(*stages), 1 / 3, NOW)
     assert entry.name == "orders"
     assert (entry.problem == "") is well
     assert well or entry.remedy.startswith("strongbox client -i INVENTORY --renew orders")
@@ -183,5 +185,5 @@ def test_a_password_is_renewed_only_with_its_authority(stages):
     issuer = AUTHORITIES.generations[AuthorityName.CLIENTS][0].certificate
     identity = Identity("billing", False, issuer, (issuer,), "PARTNERS")
     late = issuer.not_valid_after_utc - DAY
-    (entry,) = overview.of_identities([identity], with_generations(*stages), 1 / 3, late)
+    (entry,) = expiry_report.of_identities([identity], with_generations(*stages), 1 / 3, late)
     assert (entry.problem == "") is (len(stages) == 1)

@@ -5,9 +5,15 @@ from pathlib import Path
 
 import pytest
 
-from strongbox.roles.tls import passphrase
-from strongbox.roles.tls.authority import _decrypt
-from strongbox.roles.tls.passphrase import Passphrase, PassphraseError, PassphraseSource, read, take
+from strongbox.roles.tls.pki import passphrase
+from strongbox.roles.tls.pki.authority import _decrypt
+from strongbox.roles.tls.pki.passphrase import (
+    Passphrase,
+    PassphraseError,
+    PassphraseSource,
+    read,
+    take,
+)
 
 from .tls_support import FastAge, canary
 

@@ -9,8 +9,12 @@ from cryptography.hazmat.primitives import hashes
 from hypothesis import given
 from hypothesis import strategies as st
 
-from strongbox.roles.tls import keys, leaf, stores
-from strongbox.roles.tls.findings import (
+from strongbox.roles.tls.pki import keys, keystores, profiles
+from strongbox.roles.tls.pki.keys import KeyType
+from strongbox.roles.tls.pki.keystores import StoreError, StoreType
+from strongbox.roles.tls.pki.profiles import AuthorityName, Leaf
+from strongbox.roles.tls.plan import decide, stranger_of
+from strongbox.roles.tls.store_diff import (
     Reason,
     StoreObservation,
     StoreWanted,
@@ -18,10 +22,6 @@ from strongbox.roles.tls.findings import (
     trust_summary,
     wanted_summary,
 )
-from strongbox.roles.tls.keys import KeyType
-from strongbox.roles.tls.leaf import AuthorityName, Leaf
-from strongbox.roles.tls.plan import decide, stranger_of
-from strongbox.roles.tls.stores import StoreError, StoreType
 from tests.examples import examples
 
 from .tls_support import CLUSTER, NOW, YEAR, build, make_authority
@@ -32,7 +32,7 @@ SECOND, SECOND_KEY = make_authority(AuthorityName.CLUSTER, 2)
 # The same subject as the first, made a second time: only the signature tells.
 AGAIN, AGAIN_KEY = make_authority(AuthorityName.CLUSTER, 1)
 ENDING, ENDING_KEY = make_authority(AuthorityName.CLUSTER, 1, days=40)
-SPEC = leaf.broker_internal(CLUSTER, "kafka1", ["10.0.0.1"])
+SPEC = profiles.broker_internal(CLUSTER, "kafka1", ["10.0.0.1"])
 WANTED = StoreWanted(
     SPEC,
     FIRST.certificate,
@@ -44,7 +44,7 @@ WANTED = StoreWanted(
 
 
 def issue(spec=SPEC, issuer=FIRST.certificate, key=FIRST_KEY, now=NOW, lifetime=YEAR):
-    return leaf.issue(spec, issuer, key, lifetime, now)
+    return profiles.issue(spec, issuer, key, lifetime, now)
 
 
 def observe(made, *trusted):
@@ -120,8 +120,8 @@ SECOND_ISSUES = {"issuer": SECOND.certificate, "known": (FIRST.certificate, SECO
         (issued(addresses=("10.0.0.1", "10.0.0.2")), {}, {Reason.NAMES_CHANGED}, ""),
         (issued(dns_names=("kafka1", "lb")), {}, {Reason.NAMES_CHANGED}, ""),
         (issued(dns_names=(), addresses=()), {}, {Reason.NAMES_CHANGED}, ""),
-        (issued(usages=(leaf.SERVER_AUTH,)), {}, {Reason.USAGE_CHANGED}, ""),
-        (issued(usages=(leaf.CLIENT_AUTH,)), {}, {Reason.USAGE_CHANGED}, ""),
+        (issued(usages=(profiles.SERVER_AUTH,)), {}, {Reason.USAGE_CHANGED}, ""),
+        (issued(usages=(profiles.CLIENT_AUTH,)), {}, {Reason.USAGE_CHANGED}, ""),
         (issued(key_type=KeyType.RSA_3072), {}, {Reason.KEY_TYPE_CHANGED}, ""),
     ],
 )
@@ -300,7 +300,7 @@ def test_trust_summary_is_sorted():
 def _quick_stores():
     """Thousands are made, each key in them encrypted."""
     with pytest.MonkeyPatch.context() as patch:
-        patch.setattr(stores, "_ROUNDS", 1)
+        patch.setattr(keystores, "_ROUNDS", 1)
         yield
 
 
@@ -312,22 +312,22 @@ class HostStore:
     files: dict[str, bytes] = field(default_factory=dict)
 
     def write(self, built):
-        paths = stores.paths("s", built.store_type)
+        paths = keystores.paths("s", built.store_type)
         self.files[paths.keystore] = built.keystore
         self.files[paths.truststore] = built.truststore
         if paths.password:
             self.files[paths.password] = built.password.encode()
 
     def remove(self, store_type):
-        for path in stores.paths("s", store_type).all():
+        for path in keystores.paths("s", store_type).all():
             self.files.pop(path, None)
 
     def certificates(self, path):
         data = self.files[path]
         try:
             if path.endswith(".pem"):
-                return stores.read_pem(data)
-            return stores.read_pkcs12(data, self.files["s.password"].decode())
+                return keystores.read_pem(data)
+            return keystores.read_pkcs12(data, self.files["s.password"].decode())
         except (StoreError, KeyError, UnicodeDecodeError):
             return ()
 
@@ -347,7 +347,7 @@ class HostStore:
         return StoreType.PKCS12 if self.wanted is StoreType.PEM else StoreType.PEM
 
     def observe(self):
-        paths = stores.paths("s", self.wanted)
+        paths = keystores.paths("s", self.wanted)
         there, trusts = paths.keystore in self.files, paths.truststore in self.files
         return StoreObservation(
             there,
@@ -355,20 +355,20 @@ class HostStore:
             self.key(paths.keystore) if there else "",
             trusts,
             self.certificates(paths.truststore) if trusts else (),
-            any(path in self.files for path in stores.paths("s", self.other).all()),
+            any(path in self.files for path in keystores.paths("s", self.other).all()),
         )
 
     def apply(self, decision, wanted, now):
         key = {item.certificate: secret for item, secret in AUTHORITIES}[wanted.issuer]
         if decision.issue:
-            made = leaf.issue(wanted.spec, wanted.issuer, key, wanted.lifetime, now)
+            made = profiles.issue(wanted.spec, wanted.issuer, key, wanted.lifetime, now)
             self.write(build(self.wanted, made, wanted.trusted))
         elif decision.writes:
-            paths = stores.paths("s", self.wanted)
+            paths = keystores.paths("s", self.wanted)
             self.files[paths.truststore] = (
-                stores.pkcs12_truststore(wanted.trusted, self.files[paths.password].decode())
+                keystores.pkcs12_truststore(wanted.trusted, self.files[paths.password].decode())
                 if paths.password
-                else stores.pem_truststore(wanted.trusted)
+                else keystores.pem_truststore(wanted.trusted)
             )
         if decision.remove_left_over:
             self.remove(self.other)
@@ -381,13 +381,13 @@ AUTHORITIES = [
     (ENDING, ENDING_KEY),
 ]
 specs = st.builds(
-    leaf.broker_client_listener,
+    profiles.broker_client_listener,
     st.just(CLUSTER),
     st.sampled_from(["kafka1", "kafka2"]),
     st.sets(st.sampled_from(["10.0.0.1", "10.0.0.2", "fd00::1"])),
     st.sets(st.sampled_from(["lb", "other"])),
 ).map(lambda spec: replace(spec, authority=AuthorityName.CLUSTER)) | st.sampled_from(
-    [SPEC, leaf.operator(CLUSTER, "admin")]
+    [SPEC, profiles.operator(CLUSTER, "admin")]
 )
 chosen = st.sampled_from(AUTHORITIES)
 certificates = st.lists(chosen, min_size=1, max_size=3, unique_by=id).map(
@@ -412,7 +412,7 @@ def hosts(draw):
     host = HostStore(draw(kinds))
     for store_type in draw(st.lists(st.sampled_from(StoreType), max_size=2)):
         authority, key = draw(chosen)
-        made = leaf.issue(
+        made = profiles.issue(
             draw(specs),
             authority.certificate,
             key,
@@ -444,7 +444,7 @@ def test_any_store_converges_in_one_step(host, wanted, day):
     host.apply(decision, wanted, now)
     after = decide(host.observe(), wanted, now)
     assert after.nothing_to_do, str(after)
-    assert set(host.files) == set(stores.paths("s", host.wanted).all())
+    assert set(host.files) == set(keystores.paths("s", host.wanted).all())
 
 
 @examples(50)

@@ -7,16 +7,17 @@ import pytest
 from pyinfra import logger
 
 from strongbox.engine.session import RunOptions
-from strongbox.roles.tls import authority, deploy, leaf, operations, reading, stores
+from strongbox.roles.tls import deploy, operations, store_state
 from strongbox.roles.tls.certificates import HostCertificates, Store
 from strongbox.roles.tls.facts import CLOCK, HostStores
-from strongbox.roles.tls.findings import StoreObservation, StoreWanted
 from strongbox.roles.tls.host.stores import StoresThere
-from strongbox.roles.tls.keys import spki_sha256
-from strongbox.roles.tls.leaf import AuthorityName
+from strongbox.roles.tls.pki import authority, keystores, profiles
+from strongbox.roles.tls.pki.keys import spki_sha256
+from strongbox.roles.tls.pki.profiles import AuthorityName
 from strongbox.roles.tls.plan import decide
-from strongbox.roles.tls.reading import CertificateError, Reading, spread
 from strongbox.roles.tls.settings import TlsSettings
+from strongbox.roles.tls.store_diff import StoreObservation, StoreWanted
+from strongbox.roles.tls.store_state import CertificateError, Reading, spread
 from tests.unit.test_kafka_operations import NAMES, Run
 from tests.unit.tls_support import NOW, YEAR, make_authority, make_cluster
 
@@ -27,7 +28,7 @@ def clock_is(monkeypatch, ahead_s):
     """Of a host without stores."""
     nothing = StoresThere({}, {}, [])
     monkeypatch.setattr(
-        reading, "recall", lambda asked, _name: ahead_s if asked == CLOCK else nothing
+        store_state, "recall", lambda asked, _name: ahead_s if asked == CLOCK else nothing
     )
 
 
@@ -44,7 +45,7 @@ def test_a_clock_that_is_a_little_off_is_told(monkeypatch, ahead_s, said):
     warnings = []
     monkeypatch.setattr(logger, "warning", warnings.append)
     clock_is(monkeypatch, ahead_s)
-    assert reading._found(HOST) == HostStores({}, {}, [])
+    assert store_state._found(HOST) == HostStores({}, {}, [])
     assert [line.partition(":")[0] for line in warnings] == (["kafka1"] if said else [])
     assert said in "".join(warnings)
 
@@ -53,20 +54,20 @@ def test_a_clock_that_is_a_little_off_is_told(monkeypatch, ahead_s, said):
 def test_a_clock_for_which_new_certificates_would_be_invalid_is_refused(monkeypatch, ahead_s):
     clock_is(monkeypatch, ahead_s)
     with pytest.raises(CertificateError, match=r"kafka1: its clock is 2:00:00 .*timedatectl"):
-        reading._found(HOST)
+        store_state._found(HOST)
 
 
 def test_stores_are_due_of_their_own(monkeypatch):
     writes = {"/tls/internal": False, "/tls/client": True}
     decisions = {base: SimpleNamespace(writes=due) for base, due in writes.items()}
-    monkeypatch.setattr(reading, "reading", lambda *_: SimpleNamespace(decisions=decisions))
-    assert reading.stores_due(HOST)
+    monkeypatch.setattr(store_state, "reading", lambda *_: SimpleNamespace(decisions=decisions))
+    assert store_state.stores_due(HOST)
 
 
 @pytest.mark.parametrize(("age", "written"), [(0, ["-trust.pem"]), (2, ["-trust.pem", ".pem"])])
 def test_who_is_shut_out_gets_a_certificate_with_whom_to_trust(monkeypatch, age, written):
     """:param age: of a certificate for a day, in days."""
-    (authorities, keyring), spec = make_cluster(), leaf.broker_internal("payments", "kafka1")
+    (authorities, keyring), spec = make_cluster(), profiles.broker_internal("payments", "kafka1")
     issuer, base, day = authorities.current(spec.authority, NOW), "/tls/internal", YEAR / 365
     made = keyring.issue(spec, issuer, day, NOW)
     successor, key = make_authority(spec.authority, 2)
@@ -116,7 +117,9 @@ def test_an_answer_that_cannot_be_used_is_refused_by_the_name_of_its_host(of):
 
 
 def test_files_of_another_kind_are_removed_and_stores_that_nobody_uses():
-    host = replace(HOST, stores={"/tls/client": Store(leaf.broker_internal("payments", "kafka1"))})
+    host = replace(
+        HOST, stores={"/tls/client": Store(profiles.broker_internal("payments", "kafka1"))}
+    )
     left = SimpleNamespace(remove_left_over=True)
     before = Reading(HostStores({}, {}, ["/tls/old"]), {"/tls/client": left})
     kind = host.type_of("/tls/client")
@@ -124,6 +127,6 @@ def test_files_of_another_kind_are_removed_and_stores_that_nobody_uses():
     with Run({}) as run:
         told = run.commands(NAMES[0], deploy.other_stores_absent, certificates=host, before=before)
         assert told == run.commands(NAMES[0], operations.other_stores_absent, **named)
-    wanted = stores.paths("/tls/client", kind)
+    wanted = keystores.paths("/tls/client", kind)
     assert len(told) == 2 and "/tls/old" in told[1]
     assert wanted.keystore not in told[0] and wanted.truststore not in told[0]

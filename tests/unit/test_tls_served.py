@@ -12,11 +12,11 @@ from cryptography import x509
 from cryptography.x509.oid import NameOID
 
 from strongbox.engine.listener import Listener
-from strongbox.roles.tls import keys, leaf, stores
 from strongbox.roles.tls.facts import ServedState, differences
-from strongbox.roles.tls.findings import StoreObservation
-from strongbox.roles.tls.leaf import AuthorityName, Leaf
-from strongbox.roles.tls.stores import StoreType
+from strongbox.roles.tls.pki import keys, keystores, profiles
+from strongbox.roles.tls.pki.keystores import StoreType
+from strongbox.roles.tls.pki.profiles import AuthorityName, Leaf
+from strongbox.roles.tls.store_diff import StoreObservation
 from tests import signing_ca
 
 from .tls_support import CLUSTER, YEAR, make_authority, pem
@@ -39,8 +39,8 @@ pytestmark = pytest.mark.skipif(not shutil.which("openssl"), reason="no openssl"
 
 
 def issue():
-    spec = leaf.broker_internal(CLUSTER, "localhost")
-    return leaf.issue(spec, FIRST.certificate, KEY, YEAR, NOW)
+    spec = profiles.broker_internal(CLUSTER, "localhost")
+    return profiles.issue(spec, FIRST.certificate, KEY, YEAR, NOW)
 
 
 @dataclass
@@ -49,7 +49,7 @@ class Server:
 
     port: int
     made: Leaf
-    store: stores.StorePaths
+    store: keystores.StorePaths
 
     def disk(self):
         return StoreObservation(
@@ -63,8 +63,8 @@ class Server:
 
 @pytest.fixture
 def server(tmp_path):
-    made, paths = issue(), stores.paths(str(tmp_path / "internal"), StoreType.PEM)
-    Path(paths.keystore).write_bytes(stores.pem_keystore(made))
+    made, paths = issue(), keystores.paths(str(tmp_path / "internal"), StoreType.PEM)
+    Path(paths.keystore).write_bytes(keystores.pem_keystore(made))
     Path(paths.truststore).write_bytes(pem(*TRUSTED))
     running = subprocess.Popen(
         ["openssl", "s_server", "-accept", "127.0.0.1:0", "-cert", paths.keystore,

@@ -1,9 +1,9 @@
 import pytest
 
-from strongbox.roles.tls.keys import KeyType
-from strongbox.roles.tls.passphrase import PassphraseSource
+from strongbox.roles.tls.pki.keys import KeyType
+from strongbox.roles.tls.pki.keystores import StoreType
+from strongbox.roles.tls.pki.passphrase import PassphraseSource
 from strongbox.roles.tls.settings import TlsSettings, problems
-from strongbox.roles.tls.stores import StoreType
 
 
 @pytest.mark.parametrize(

@@ -14,11 +14,11 @@ from cryptography.hazmat.primitives import hashes
 from cryptography.hazmat.primitives.serialization import Encoding
 
 from strongbox.engine.settings import SettingsError
-from strongbox.roles.tls import keys, leaf, signer, stores
-from strongbox.roles.tls.external import External
-from strongbox.roles.tls.keys import KeyType
+from strongbox.roles.tls.pki import external_signer, keys, keystores, profiles
+from strongbox.roles.tls.pki.external_ca import External
+from strongbox.roles.tls.pki.external_signer import SignerError
+from strongbox.roles.tls.pki.keys import KeyType
 from strongbox.roles.tls.settings import TlsSettings
-from strongbox.roles.tls.signer import SignerError
 from tests import signing_ca
 from tests.signing_ca import DAY, pem
 from tests.vault import as_printed, certificate, company_pki, running, server_side, serving
@@ -26,7 +26,7 @@ from tests.vault import as_printed, certificate, company_pki, running, server_si
 from .tls_support import NOW
 
 EXAMPLES = Path(__file__).parents[2] / "docs" / "examples"
-SPEC = leaf.broker_client_listener("payments", "kafka1.bank.test", ["10.0.0.1", "8.8.8.8"])
+SPEC = profiles.broker_client_listener("payments", "kafka1.bank.test", ["10.0.0.1", "8.8.8.8"])
 
 
 def request(spec):
@@ -45,7 +45,9 @@ def bao(tmp_path_factory):
 
 def by_vault(bao, days=None, **settings):
     given = {"vault": "pki/sign/kafka", "address": bao.address, "ca_file": str(bao.ca), **settings}
-    return signer.of(TlsSettings.load({"tls_external_signer": given}).external_signer, days)
+    return external_signer.of(
+        TlsSettings.load({"tls_external_signer": given}).external_signer, days
+    )
 
 
 def secret_file(folder, text):
@@ -68,9 +70,12 @@ def test_vault_signs(bao, tmp_path):
     role = bao.call("auth/approle/role/strongbox/role-id", "GET")["data"]["role_id"]
     secret = bao.call("auth/approle/role/strongbox/secret-id")["data"]["secret_id"]
     login = {"role_id": role, "secret_id_file": secret_file(tmp_path, secret)}
-    answer = stores.read_delivered(by_vault(bao, **login)(asked, {}))
+    answer = keystores.read_delivered(by_vault(bao, **login)(asked, {}))
     assert keys.spki_sha256(answer[0]) == keys.spki_sha256(x509.load_pem_x509_csr(asked))
-    assert [leaf.common_name(item.subject) for item in answer[1:]] == ["Bank servers", "Bank root"]
+    assert [profiles.common_name(item.subject) for item in answer[1:]] == [
+        "Bank servers",
+        "Bank root",
+    ]
 
 
 def test_what_vault_refuses_is_told_without_the_token(bao, tmp_path):
@@ -101,9 +106,9 @@ def test_the_role_in_the_manual_signs(bao, tmp_path):
     commands = f"export VAULT_ADDR={bao.address}\n{commands}"
     as_printed(bao, commands.replace("kafka", "manual"), tmp_path)
     token = secret_file(tmp_path, bao.token("-policy=manual"))
-    asked = request(leaf.broker_client_listener("payments", "kafka1.example.com"))
+    asked = request(profiles.broker_client_listener("payments", "kafka1.example.com"))
     answer = by_vault(bao, vault="pki/sign/manual", token_file=token)(asked, {})
-    made = stores.read_delivered(answer)[0]
+    made = keystores.read_delivered(answer)[0]
     assert (made.not_valid_after_utc - made.not_valid_before_utc).days == 90
 
 
@@ -130,7 +135,7 @@ def test_a_missing_issuer_is_no_passing_fault(bao, tmp_path, mount):
 )
 def test_vault_is_asked_for_the_lifetime(bao, tmp_path, days, limit, signed):
     settings = role(bao, tmp_path, "days", key_type="any", ttl="72h", max_ttl=limit)
-    made = stores.read_delivered(by_vault(bao, days, **settings)(request(SPEC), {}))[0]
+    made = keystores.read_delivered(by_vault(bao, days, **settings)(request(SPEC), {}))[0]
     assert (made.not_valid_after_utc - made.not_valid_before_utc).days == signed
 
 
@@ -142,7 +147,7 @@ def test_a_lifetime_is_requested_only_if_it_is_set():
 def test_a_command_that_is_not_there():
     settings = TlsSettings.load({"tls_external_signer": {"command": "/absent its-token"}})
     with pytest.raises(SignerError) as refused:
-        signer.of(settings.external_signer)(b"", {})
+        external_signer.of(settings.external_signer)(b"", {})
     assert str(refused.value) == (
         "'/absent': No such file or directory: set tls_external_signer.command to an executable "
         "on this machine"
@@ -160,15 +165,15 @@ def test_a_command_that_nobody_here_may_end_holds_nobody_up(monkeypatch):
     monkeypatch.setattr(os, "killpg", refuse)
     settings = TlsSettings.load({"tls_external_signer": {"command": "sleep 60", "timeout_s": 1}})
     with pytest.raises(SignerError, match="'sleep' timed out after 1 s"):
-        signer.of(settings.external_signer)(b"", {})
+        external_signer.of(settings.external_signer)(b"", {})
     end(*left, signal.SIGKILL)  # it still runs
 
 
 def test_a_folder_for_temporary_files_that_is_full(monkeypatch):
-    monkeypatch.setattr(signer, "TemporaryFile", partial(open, "/dev/full", "r+b", 0))
+    monkeypatch.setattr(external_signer, "TemporaryFile", partial(open, "/dev/full", "r+b", 0))
     settings = TlsSettings.load({"tls_external_signer": {"command": "true"}})
     with pytest.raises(SignerError, match="'true': No space left on device"):
-        signer.of(settings.external_signer)(b"request", {})
+        external_signer.of(settings.external_signer)(b"request", {})
 
 
 def test_the_example_for_a_service_of_the_company(tmp_path):
@@ -194,9 +199,9 @@ def test_the_example_for_a_service_of_the_company(tmp_path):
         )
         script.chmod(0o755)
         settings = TlsSettings.load({"tls_external_signer": {"command": str(script)}})
-        sign = signer.of(settings.external_signer)
+        sign = external_signer.of(settings.external_signer)
         asked = request(SPEC)
-        signed = stores.read_delivered(sign(asked, {"STRONGBOX_HOST": "kafka1.bank.test"}))
+        signed = keystores.read_delivered(sign(asked, {"STRONGBOX_HOST": "kafka1.bank.test"}))
         assert keys.spki_sha256(signed[0]) == keys.spki_sha256(x509.load_pem_x509_csr(asked))
         secret_file(tmp_path, f'{known_by}other"')
         with pytest.raises(SignerError, match=r"exit code 22: curl: .*403"):

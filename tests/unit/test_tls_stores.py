@@ -16,13 +16,13 @@ from cryptography.hazmat.primitives.serialization import pkcs12
 
 from strongbox.engine.facts import END
 from strongbox.engine.host.probe_dispatcher import plain
-from strongbox.roles.tls import keys, leaf, stores
 from strongbox.roles.tls.facts import ClockAhead, read_stores, stores_question
-from strongbox.roles.tls.findings import StoreObservation
 from strongbox.roles.tls.host import stores as on_host
-from strongbox.roles.tls.keys import KeyType
-from strongbox.roles.tls.leaf import AuthorityName
-from strongbox.roles.tls.stores import StoreError, StoreType
+from strongbox.roles.tls.pki import keys, keystores, profiles
+from strongbox.roles.tls.pki.keys import KeyType
+from strongbox.roles.tls.pki.keystores import StoreError, StoreType
+from strongbox.roles.tls.pki.profiles import AuthorityName
+from strongbox.roles.tls.store_diff import StoreObservation
 from tests.examples import takes_long
 from tests.speed import JAVA
 
@@ -43,13 +43,13 @@ def one_rsa_key():
     """Each takes a second."""
     made = {KeyType.EC_P256: keys.generate, KeyType.RSA_3072: cache(keys.generate)}
     with pytest.MonkeyPatch.context() as patch:
-        patch.setattr(leaf, "generate", lambda key_type: made[key_type](key_type))
+        patch.setattr(profiles, "generate", lambda key_type: made[key_type](key_type))
         yield
 
 
 def issue(spec):
     item, key = ISSUERS[spec.authority]
-    return leaf.issue(spec, item.certificate, key, YEAR, NOW)
+    return profiles.issue(spec, item.certificate, key, YEAR, NOW)
 
 
 class Files:
@@ -59,7 +59,7 @@ class Files:
         folder.mkdir(mode=0o700)
         self.leaf = issue(spec)
         self.stores = build(store_type, self.leaf, [ISSUERS[spec.authority][0].certificate])
-        self.paths = stores.paths(str(folder / "store"), store_type)
+        self.paths = keystores.paths(str(folder / "store"), store_type)
         Path(self.paths.keystore).write_bytes(self.stores.keystore)
         Path(self.paths.truststore).write_bytes(self.stores.truststore)
         if self.paths.password:
@@ -68,8 +68,8 @@ class Files:
 
 def test_paths():
     base = "/srv/strongbox/kafka/tls/internal"
-    assert stores.paths(base, StoreType.PEM).all() == [f"{base}.pem", f"{base}-trust.pem"]
-    assert stores.paths(base, StoreType.PKCS12).all() == [
+    assert keystores.paths(base, StoreType.PEM).all() == [f"{base}.pem", f"{base}-trust.pem"]
+    assert keystores.paths(base, StoreType.PKCS12).all() == [
         f"{base}.p12",
         f"{base}-trust.p12",
         f"{base}.password",
@@ -78,24 +78,24 @@ def test_paths():
 
 @pytest.mark.parametrize("key_type", KeyType)
 def test_keystores_read_back(key_type):
-    made = issue(replace(leaf.client(CLUSTER, "orders"), key_type=key_type))
-    data = stores.pem_keystore(made)
+    made = issue(replace(profiles.client(CLUSTER, "orders"), key_type=key_type))
+    data = keystores.pem_keystore(made)
     assert data.startswith(b"-----BEGIN PRIVATE KEY-----"), "the key comes first"
-    assert stores.read_pem(data) == (made.certificate,)
+    assert keystores.read_pem(data) == (made.certificate,)
     built = build(StoreType.PKCS12, made, [SECOND_CLUSTER.certificate])
-    assert stores.read_pkcs12(built.keystore, built.password) == (made.certificate,)
+    assert keystores.read_pkcs12(built.keystore, built.password) == (made.certificate,)
 
 
 def test_truststores_read_back_in_both_kinds():
     trusted = (SECOND_CLUSTER.certificate, ISSUERS[AuthorityName.CLUSTER][0].certificate)
     password = canary()
-    assert stores.read_pem(stores.pem_truststore(trusted)) == trusted
-    read = stores.read_pkcs12(stores.pkcs12_truststore(trusted, password), password)
-    assert stores.fingerprints(read) == stores.fingerprints(trusted)
+    assert keystores.read_pem(keystores.pem_truststore(trusted)) == trusted
+    read = keystores.read_pkcs12(keystores.pkcs12_truststore(trusted, password), password)
+    assert keystores.fingerprints(read) == keystores.fingerprints(trusted)
 
 
 def test_passwords_are_long_distinct_and_plain():
-    passwords = {stores.new_password() for _ in range(100)}
+    passwords = {keystores.new_password() for _ in range(100)}
     assert len(passwords) == 100
     for password in passwords:
         assert len(password) >= 24
@@ -108,13 +108,13 @@ def test_passwords_are_long_distinct_and_plain():
 )
 def test_unreadable_pem(data):
     with pytest.raises(StoreError):
-        stores.read_pem(data)
+        keystores.read_pem(data)
 
 
 def test_authorities_of_one_name_have_aliases_of_their_own():
     """Java keeps one entry for each alias, so a shared one would drop an authority."""
     twins = [make_authority(AuthorityName.CLUSTER, now=NOW)[0].certificate for _ in range(2)]
-    data = stores.pkcs12_truststore(twins, "a password of some length")
+    data = keystores.pkcs12_truststore(twins, "a password of some length")
     read = pkcs12.load_pkcs12(data, b"a password of some length").additional_certs
     aliases = [(entry.friendly_name or b"").decode() for entry in read]
     assert len(set(aliases)) == 2
@@ -123,10 +123,10 @@ def test_authorities_of_one_name_have_aliases_of_their_own():
 
 def test_unreadable_pkcs12_shows_no_password():
     password, wrong = canary(), canary()
-    data = stores.pkcs12_truststore([SECOND_CLUSTER.certificate], password)
+    data = keystores.pkcs12_truststore([SECOND_CLUSTER.certificate], password)
     for broken, word in ((data, wrong), (data[:-40], password), (b"", password), (data, "\0")):
         with pytest.raises(StoreError) as error:
-            stores.read_pkcs12(broken, word)
+            keystores.read_pkcs12(broken, word)
         assert password not in str(error.value) and wrong not in str(error.value)
         assert error.value.__cause__ is None
 
@@ -135,17 +135,17 @@ def test_unreadable_pkcs12_shows_no_password():
 @needs_openssl
 def test_a_host_gives_stores_the_password_that_it_has(tmp_path):
     """Their password is on the host only, so the host makes them of what comes without it."""
-    made, password = issue(leaf.broker_internal(CLUSTER, "kafka1")), tmp_path / "password"
+    made, password = issue(profiles.broker_internal(CLUSTER, "kafka1")), tmp_path / "password"
     password.write_text(canary())
     trusted = (SECOND_CLUSTER.certificate, ISSUERS[AuthorityName.CLUSTER][0].certificate)
     came = {
-        "key": stores.pem_keystore(made),
-        "trust": stores.truststore(StoreType.PKCS12, trusted),
+        "key": keystores.pem_keystore(made),
+        "trust": keystores.truststore(StoreType.PKCS12, trusted),
     }
     java = shutil.which("java") or ""
     for name, command in (
-        ("key", partial(stores.key_command, str(password))),
-        ("trust", partial(stores.trust_command, java, str(password))),
+        ("key", partial(keystores.key_command, str(password))),
+        ("trust", partial(keystores.trust_command, java, str(password))),
     ):
         source, target = tmp_path / name, tmp_path / f"{name}.p12"
         source.write_bytes(came[name])
@@ -153,9 +153,9 @@ def test_a_host_gives_stores_the_password_that_it_has(tmp_path):
         assert password.read_text() not in " ".join(words)
         subprocess.run(words, check=True, capture_output=True)
     listed = keytool(str(tmp_path / "key.p12"), str(password))
-    assert "PrivateKeyEntry" in listed and stores.ALIAS in listed
+    assert "PrivateKeyEntry" in listed and keystores.ALIAS in listed
     read = {
-        name: stores.read_pkcs12((tmp_path / f"{name}.p12").read_bytes(), password.read_text())
+        name: keystores.read_pkcs12((tmp_path / f"{name}.p12").read_bytes(), password.read_text())
         for name in came
     }
     assert read["key"] == (made.certificate,)
@@ -178,7 +178,7 @@ def keytool(path, password_file):
 
 def asked(*bases, store_type):
     def paths(base):
-        return stores.paths(base, store_type)
+        return keystores.paths(base, store_type)
 
     of = SimpleNamespace(stores=bases, type_of=lambda _: store_type, paths=paths)
     return stores_question(of).arguments["asked"].arguments
@@ -193,10 +193,10 @@ def observed(*bases, store_type):
 @needs_openssl
 @pytest.mark.parametrize("store_type", StoreType)
 def test_a_host_says_what_its_stores_hold_and_no_secret(tmp_path, store_type):
-    files = Files(tmp_path / "two words", leaf.zookeeper_server(CLUSTER, "zk1"), store_type)
+    files = Files(tmp_path / "two words", profiles.zookeeper_server(CLUSTER, "zk1"), store_type)
     base, absent = str(tmp_path / "two words/store"), str(tmp_path / "absent")
     new = keys.generate(KeyType.EC_P256)
-    Path(stores.new_key(base)).write_bytes(keys.to_pem(new))
+    Path(keystores.new_key(base)).write_bytes(keys.to_pem(new))
     seen, said = observed(base, absent, store_type=store_type)
     store = seen.stores[base]
     trusted = ISSUERS[AuthorityName.ZOOKEEPER][0].certificate
@@ -222,7 +222,7 @@ def test_a_host_says_what_its_stores_hold_and_no_secret(tmp_path, store_type):
 
 @needs_openssl
 def test_stores_behind_one_that_cannot_be_read_do_not_look_empty(tmp_path):
-    Files(tmp_path / "s", leaf.zookeeper_server(CLUSTER, "zk1"), StoreType.PEM)
+    Files(tmp_path / "s", profiles.zookeeper_server(CLUSTER, "zk1"), StoreType.PEM)
     # Reading that is an input/output error.
     (tmp_path / "broken-trust.pem").symlink_to("/proc/self/mem")
     with pytest.raises(OSError, match="Input/output error"):
@@ -231,8 +231,8 @@ def test_stores_behind_one_that_cannot_be_read_do_not_look_empty(tmp_path):
 
 @needs_openssl
 def test_no_key_is_printed_when_a_certificate_before_it_has_no_end(tmp_path):
-    files = Files(tmp_path / "s", leaf.zookeeper_server(CLUSTER, "zk1"), StoreType.PEM)
-    certificate = stores.pem_truststore([files.leaf.certificate])
+    files = Files(tmp_path / "s", profiles.zookeeper_server(CLUSTER, "zk1"), StoreType.PEM)
+    certificate = keystores.pem_truststore([files.leaf.certificate])
     half = certificate[: len(certificate) // 2] + b"\n"
     Path(files.paths.keystore).write_bytes(half + files.stores.keystore)
     Path(files.paths.truststore).write_bytes(half)
@@ -287,8 +287,8 @@ def in_pem(tmp_path, **specs):
 def test_brokers_accept_each_other(tmp_path, key_type):
     files = in_pem(
         tmp_path,
-        one=replace(leaf.broker_internal(CLUSTER, "kafka1", ["10.0.0.1"]), key_type=key_type),
-        two=replace(leaf.broker_internal(CLUSTER, "kafka2", ["10.0.0.2"]), key_type=key_type),
+        one=replace(profiles.broker_internal(CLUSTER, "kafka1", ["10.0.0.1"]), key_type=key_type),
+        two=replace(profiles.broker_internal(CLUSTER, "kafka2", ["10.0.0.2"]), key_type=key_type),
     )
     server, client = handshake(files["one"], files["two"], "kafka1")
     assert server.version() == client.version() == "TLSv1.3"
@@ -298,10 +298,10 @@ def test_brokers_accept_each_other(tmp_path, key_type):
 @pytest.mark.parametrize(
     ("server", "client"),
     [
-        (leaf.broker_internal(CLUSTER, "host"), leaf.operator(CLUSTER, "admin")),
-        (leaf.broker_client_listener(CLUSTER, "host"), leaf.client(CLUSTER, "orders")),
-        (leaf.zookeeper_server(CLUSTER, "host"), leaf.broker_zookeeper_client(CLUSTER)),
-        (leaf.zookeeper_server(CLUSTER, "host"), leaf.zookeeper_server(CLUSTER, "other")),
+        (profiles.broker_internal(CLUSTER, "host"), profiles.operator(CLUSTER, "admin")),
+        (profiles.broker_client_listener(CLUSTER, "host"), profiles.client(CLUSTER, "orders")),
+        (profiles.zookeeper_server(CLUSTER, "host"), profiles.broker_zookeeper_client(CLUSTER)),
+        (profiles.zookeeper_server(CLUSTER, "host"), profiles.zookeeper_server(CLUSTER, "other")),
     ],
 )
 def test_who_may_connect_where(tmp_path, server, client):
@@ -312,12 +312,12 @@ def test_who_may_connect_where(tmp_path, server, client):
 @pytest.mark.parametrize(
     ("server", "client"),
     [
-        (leaf.broker_internal(CLUSTER, "host"), leaf.client(CLUSTER, "orders")),
-        (leaf.broker_internal(CLUSTER, "host"), leaf.broker_zookeeper_client(CLUSTER)),
-        (leaf.broker_client_listener(CLUSTER, "host"), leaf.operator(CLUSTER, "admin")),
-        (leaf.zookeeper_server(CLUSTER, "host"), leaf.client(CLUSTER, "orders")),
-        (leaf.zookeeper_server(CLUSTER, "host"), leaf.operator(CLUSTER, "admin")),
-        (leaf.zookeeper_server(CLUSTER, "host"), leaf.broker_internal(CLUSTER, "kafka1")),
+        (profiles.broker_internal(CLUSTER, "host"), profiles.client(CLUSTER, "orders")),
+        (profiles.broker_internal(CLUSTER, "host"), profiles.broker_zookeeper_client(CLUSTER)),
+        (profiles.broker_client_listener(CLUSTER, "host"), profiles.operator(CLUSTER, "admin")),
+        (profiles.zookeeper_server(CLUSTER, "host"), profiles.client(CLUSTER, "orders")),
+        (profiles.zookeeper_server(CLUSTER, "host"), profiles.operator(CLUSTER, "admin")),
+        (profiles.zookeeper_server(CLUSTER, "host"), profiles.broker_internal(CLUSTER, "kafka1")),
     ],
 )
 def test_a_certificate_of_another_authority_is_refused(tmp_path, server, client):
@@ -329,8 +329,8 @@ def test_a_certificate_of_another_authority_is_refused(tmp_path, server, client)
         handshake(files["server"], files["client"], "host")
 
 
-KAFKA1 = leaf.broker_internal(CLUSTER, "kafka1", ["10.0.0.1"])
-LISTENER = leaf.broker_client_listener(CLUSTER, "host")
+KAFKA1 = profiles.broker_internal(CLUSTER, "kafka1", ["10.0.0.1"])
+LISTENER = profiles.broker_client_listener(CLUSTER, "host")
 UNSUITABLE = "unsuitable certificate purpose"
 
 
@@ -338,13 +338,13 @@ UNSUITABLE = "unsuitable certificate purpose"
     ("server", "client", "name", "reason"),
     [
         (KAFKA1, None, "kafka1", "PEER_DID_NOT_RETURN_A_CERTIFICATE"),
-        (KAFKA1, leaf.operator(CLUSTER, "admin"), "kafka2", "mismatch"),
-        (KAFKA1, leaf.operator(CLUSTER, "admin"), "localhost", "mismatch"),
-        (KAFKA1, leaf.operator(CLUSTER, "admin"), "10.0.0.2", r"mismatch|not valid for"),
-        (leaf.client(CLUSTER, "host"), leaf.client(CLUSTER, "peer"), "host", UNSUITABLE),
+        (KAFKA1, profiles.operator(CLUSTER, "admin"), "kafka2", "mismatch"),
+        (KAFKA1, profiles.operator(CLUSTER, "admin"), "localhost", "mismatch"),
+        (KAFKA1, profiles.operator(CLUSTER, "admin"), "10.0.0.2", r"mismatch|not valid for"),
+        (profiles.client(CLUSTER, "host"), profiles.client(CLUSTER, "peer"), "host", UNSUITABLE),
         (
-            leaf.broker_zookeeper_client(CLUSTER),
-            leaf.zookeeper_server(CLUSTER, "peer"),
+            profiles.broker_zookeeper_client(CLUSTER),
+            profiles.zookeeper_server(CLUSTER, "peer"),
             "host",
             UNSUITABLE,
         ),
@@ -371,14 +371,14 @@ def java_compiles():
 @pytest.mark.parametrize("accepted", [True, pytest.param(False, marks=takes_long)])
 def test_java_handshake_between_pkcs12_stores(tmp_path, accepted):
     # An RSA key; the others here are of elliptic curves.
-    spec = replace(leaf.broker_internal(CLUSTER, "localhost"), key_type=KeyType.RSA_3072)
+    spec = replace(profiles.broker_internal(CLUSTER, "localhost"), key_type=KeyType.RSA_3072)
     server = Files(tmp_path / "s", spec, StoreType.PKCS12)
-    spec = leaf.operator(CLUSTER, "admin") if accepted else leaf.client(CLUSTER, "admin")
+    spec = profiles.operator(CLUSTER, "admin") if accepted else profiles.client(CLUSTER, "admin")
     client = Files(tmp_path / "c", spec, StoreType.PKCS12)
     if not accepted:
         # Trusts the server, so that it is the server who refuses.
         Path(client.paths.truststore).write_bytes(
-            stores.pkcs12_truststore(
+            keystores.pkcs12_truststore(
                 [ISSUERS[AuthorityName.CLUSTER][0].certificate], client.stores.password
             )
         )

@@ -3,7 +3,7 @@ import subprocess
 import pytest
 
 from strongbox.engine.settings import CommonSettings
-from strongbox.roles.tls.stores import StoreType, paths
+from strongbox.roles.tls.pki.keystores import StoreType, paths
 from strongbox.roles.zookeeper import files
 from strongbox.roles.zookeeper.files import Layout, ZookeeperHost, four_letter_command, wanted
 from strongbox.roles.zookeeper.settings import ZookeeperSettings

@@ -7,7 +7,7 @@ from pathlib import Path
 
 import pytest
 
-from strongbox.roles.tls.stores import StoreType
+from strongbox.roles.tls.pki.keystores import StoreType
 from strongbox.roles.zookeeper import membership
 from strongbox.roles.zookeeper.facts import Peer, SeenMember
 from strongbox.roles.zookeeper.host import member as on_host

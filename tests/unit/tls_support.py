@@ -13,12 +13,12 @@ from cryptography.hazmat.primitives import hashes
 from cryptography.hazmat.primitives.ciphers.aead import ChaCha20Poly1305
 from cryptography.hazmat.primitives.kdf.hkdf import HKDF
 
-from strongbox.roles.tls import keys, new_authority, stores
-from strongbox.roles.tls.authority import Authorities, Authority, Keyring
-from strongbox.roles.tls.keys import KeyType
-from strongbox.roles.tls.leaf import AuthorityName
-from strongbox.roles.tls.passphrase import Passphrase
-from strongbox.roles.tls.stores import StoreType
+from strongbox.roles.tls.pki import ca_lifecycle, keys, keystores
+from strongbox.roles.tls.pki.authority import Authorities, Authority, Keyring
+from strongbox.roles.tls.pki.keys import KeyType
+from strongbox.roles.tls.pki.keystores import StoreType
+from strongbox.roles.tls.pki.passphrase import Passphrase
+from strongbox.roles.tls.pki.profiles import AuthorityName
 
 CLUSTER = "payments"
 NOW = datetime.datetime(2030, 5, 1, 12, 0, tzinfo=datetime.UTC)
@@ -32,7 +32,7 @@ def canary():
 
 def make_authority(name, generation=1, days=3650, now=NOW, key_type=KeyType.EC_P256):
     key = keys.generate(key_type)
-    certificate = new_authority.self_signed(CLUSTER, name, generation, key, days, now)
+    certificate = ca_lifecycle.self_signed(CLUSTER, name, generation, key, days, now)
     path = Path(f"{name}-g{generation}.key.age")
     return Authority(name, generation, certificate, path), key
 
@@ -54,7 +54,7 @@ def make_cluster(now=NOW):
 
 
 def pem(*certificates):
-    return stores.pem_truststore(certificates)
+    return keystores.pem_truststore(certificates)
 
 
 @dataclass(frozen=True)
@@ -69,12 +69,12 @@ class Stores:
 
 def build(store_type, made, trusted):
     if store_type is StoreType.PEM:
-        return Stores(store_type, stores.pem_keystore(made), stores.pem_truststore(trusted))
-    password = stores.new_password()
+        return Stores(store_type, keystores.pem_keystore(made), keystores.pem_truststore(trusted))
+    password = keystores.new_password()
     return Stores(
         store_type,
-        stores.pkcs12_keystore(made, password),
-        stores.pkcs12_truststore(trusted, password),
+        keystores.pkcs12_keystore(made, password),
+        keystores.pkcs12_truststore(trusted, password),
         password,
     )
 

@@ -9,7 +9,7 @@ from strongbox.compliance.crypto_assets import Asset, KeyKind, Protocol
 from strongbox.engine.host_role import Part
 from strongbox.roles.audit import files
 from strongbox.roles.audit.role import Audit
-from strongbox.roles.tls.assets import certificate_asset
+from strongbox.roles.tls.crypto_assets import certificate_asset
 
 
 class SiemAssets(Part):

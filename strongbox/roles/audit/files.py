@@ -18,8 +18,8 @@ from strongbox.engine.plan import ManagedDirectory, ManagedFile
 from strongbox.engine.settings import SettingsError
 from strongbox.operator_io.secret_source import SecretError, from_file
 from strongbox.roles.audit.settings import AuditSettings
-from strongbox.roles.tls import stores
-from strongbox.roles.tls.stores import StoreError
+from strongbox.roles.tls.pki import keystores
+from strongbox.roles.tls.pki.keystores import StoreError
 from strongbox.services.java_service import templates
 
 UNIT = "host-audit"
@@ -197,7 +197,9 @@ def _identity(file: str) -> bytes:
 
 def _authorities(file: str) -> bytes:
     try:
-        return stores.pem_truststore(stores.read_delivered(Path(file).expanduser().read_bytes()))
+        return keystores.pem_truststore(
+            keystores.read_delivered(Path(file).expanduser().read_bytes())
+        )
     except (OSError, StoreError) as error:
         reason = getattr(error, "strerror", None) or error
         raise SettingsError(

@@ -9,7 +9,7 @@ from collections.abc import Iterable
 from cryptography import x509
 from cryptography.x509.oid import ExtendedKeyUsageOID
 
-from strongbox.roles.tls.leaf import SERVER_AUTH, common_name, sans_among
+from strongbox.roles.tls.pki.profiles import SERVER_AUTH, common_name, sans_among
 
 _FOR_SERVERS = {SERVER_AUTH, ExtendedKeyUsageOID.ANY_EXTENDED_KEY_USAGE}
 

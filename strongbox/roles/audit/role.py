@@ -18,8 +18,8 @@ from strongbox.roles.audit.checkpoints import Checkpoint, parse_checkpoints
 from strongbox.roles.audit.files import AuditHost
 from strongbox.roles.audit.host.log_status import Trail
 from strongbox.roles.audit.operations import question
-from strongbox.roles.tls import leaf
 from strongbox.roles.tls.certificates import Store
+from strongbox.roles.tls.pki import profiles
 from strongbox.system.distros import Need
 
 WRITTEN = Check(
@@ -99,7 +99,7 @@ class Audit(Part):
             store.spec
             for name in self.here.brokers
             for store in self.here.of.hosts[name].certificates.stores.values()
-            if store.spec.authority is leaf.AuthorityName.CLIENTS
+            if store.spec.authority is profiles.AuthorityName.CLIENTS
         ]
         sans = (name for spec in specs for name in (*spec.dns_names, *spec.addresses))
         if names := identity.server_names(files.company_certificate(self.host), sans):
@@ -141,7 +141,7 @@ class Audit(Part):
         node = self.here.node
         if not node.audit.signed_here:
             return {}
-        spec = leaf.sender(node.common.cluster, node.common.hostname)
+        spec = profiles.sender(node.common.cluster, node.common.hostname)
         return {files.store(self.here.root): Store(spec, pem=True)}
 
     @cached_property

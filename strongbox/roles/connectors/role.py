@@ -17,8 +17,8 @@ from strongbox.roles.connectors.installation import built_converter, check_plugi
 from strongbox.roles.connectors.operations import verified
 from strongbox.roles.connectors.plan import Config
 from strongbox.roles.connectors.plugins import Converter, PluginArchive
-from strongbox.roles.tls import leaf
 from strongbox.roles.tls.certificates import Store
+from strongbox.roles.tls.pki import profiles
 
 DECLARED = Check(
     "connect.declared",
@@ -102,7 +102,7 @@ class Connectors(Part):
             return {}
         return {
             self.host.worker.store(f"connector-{name}"): Store(
-                leaf.client(self.host.worker.cluster, name=name), kafka_client=True
+                profiles.client(self.host.worker.cluster, name=name), kafka_client=True
             )
             for name in self.host.names
         }

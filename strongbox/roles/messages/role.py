@@ -10,7 +10,7 @@ from strongbox.compliance.crypto_assets import Asset, KeyKind
 from strongbox.engine.host_role import Part
 from strongbox.roles.messages.crypto_assets import message_keys, writer_keys
 from strongbox.roles.messages.evidence import evaluate, sample
-from strongbox.roles.tls import identities
+from strongbox.roles.tls.pki import issued_certificates
 
 MESSAGES = Check(
     "messages.encrypted",
@@ -41,8 +41,8 @@ class Messages(Part):
         ask = KeyKind.MESSAGE in self.here.cryptoperiods.days
         yield from message_keys(cluster.messages, self.here.node.custody, ask)
         folder = cluster.authority_folder
-        commands = {item.principal: item.command for item in identities.load(folder)}
-        issued = folder / identities.FOLDER
+        commands = {item.principal: item.command for item in issued_certificates.load(folder)}
+        issued = folder / issued_certificates.FOLDER
         yield from writer_keys(cluster.messages, issued, commands, self.here.connector_secrets)
 
     def _check(self) -> Judgement:

@@ -25,7 +25,7 @@ from cryptography.hazmat.primitives.serialization import (
 from strongbox.compliance.crypto_assets import short_id
 from strongbox.operator_io import atomic_write
 from strongbox.operator_io.text import decode
-from strongbox.roles.tls.writer_keys import SigningKeyError, as_text, load, path_of
+from strongbox.roles.tls.pki.writer_keys import SigningKeyError, as_text, load, path_of
 
 _Keys = Sequence[ec.EllipticCurvePublicKey]
 

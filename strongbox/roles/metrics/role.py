@@ -17,9 +17,9 @@ from strongbox.engine.plan import ManagedDirectory, ManagedFile
 from strongbox.roles.metrics import deploy, files
 from strongbox.roles.metrics.files import MetricsHost
 from strongbox.roles.metrics.operations import question, refuse_taken_port
-from strongbox.roles.tls import leaf
 from strongbox.roles.tls.certificates import Store
-from strongbox.roles.tls.reading import found, spread
+from strongbox.roles.tls.pki import profiles
+from strongbox.roles.tls.store_state import found, spread
 
 IDENTITY = Check(
     "metrics.identity",
@@ -82,7 +82,7 @@ class Metrics(Part):
         assert self.host is not None
         current = found(self.here.certificates).stores[self.host.store].leaf
         common = self.here.node.common
-        return leaf.sans_among(current, (common.hostname, *common.addresses)) if current else []
+        return profiles.sans_among(current, (common.hostname, *common.addresses)) if current else []
 
     @property
     def accounts(self) -> Iterable[str]:
@@ -123,14 +123,14 @@ class Metrics(Part):
             return {}
         common = self.here.node.common
         keep_host_sans = not self.host.settings.drop_host_sans
-        spec = leaf.exporter(common.cluster, common.hostname, common.addresses, keep_host_sans)
+        spec = profiles.exporter(common.cluster, common.hostname, common.addresses, keep_host_sans)
         return {self.host.store: Store(spec, pem=True)}
 
     @property
     def listeners(self) -> Iterable[Listener]:
         if self.host is None:
             return ()
-        return (Listener(self.host.port, "https", "cluster", server_name=leaf.EXPORTER_NAME),)
+        return (Listener(self.host.port, "https", "cluster", server_name=profiles.EXPORTER_NAME),)
 
     @property
     def claims(self) -> Iterable[RoleClaim]:

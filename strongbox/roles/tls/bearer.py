@@ -15,8 +15,8 @@ from cryptography import x509
 
 from strongbox.engine.bundler import program
 from strongbox.operator_io.secret_source import Secret
-from strongbox.roles.tls import stores
 from strongbox.roles.tls.application_proof import Proof, lacks_subject
+from strongbox.roles.tls.pki import keystores
 from strongbox.roles.tls.token_claims import PROOF_NOTE, SCOPE_NOTE, SUBJECT_CLAIM
 from strongbox.roles.tls.tokens import MECHANISM, NO_AUDIENCE, TOLD
 
@@ -182,7 +182,7 @@ class Bearer:
         """
         found = {}
         if self.authorities:
-            found[PROVIDER] = stores.pem_truststore(self.authorities)
+            found[PROVIDER] = keystores.pem_truststore(self.authorities)
         if self.person_client:
             found[LOGIN] = program(Path(__file__).with_name("log_in.py")).encode()
         return found

@@ -6,10 +6,10 @@ from collections.abc import Mapping
 from dataclasses import dataclass
 
 from strongbox.engine.listener import Listener
-from strongbox.roles.tls import stores
-from strongbox.roles.tls.leaf import LeafSpec
+from strongbox.roles.tls.pki import keystores
+from strongbox.roles.tls.pki.keystores import StorePaths, StoreType
+from strongbox.roles.tls.pki.profiles import LeafSpec
 from strongbox.roles.tls.settings import TlsSettings
-from strongbox.roles.tls.stores import StorePaths, StoreType
 
 
 @dataclass(frozen=True)
@@ -62,7 +62,7 @@ class HostCertificates:
         return self.settings.signed_outside(store.spec.authority) and not store.kafka_client
 
     def paths(self, base: str) -> StorePaths:
-        return stores.paths(base, self.type_of(base))
+        return keystores.paths(base, self.type_of(base))
 
     @property
     def pem(self) -> list[str]:

@@ -25,17 +25,17 @@ from strongbox.operator_io import atomic_write
 from strongbox.operator_io.errors import OperatorError
 from strongbox.operator_io.secret_source import Secret
 from strongbox.operator_io.text import decode
-from strongbox.roles.tls import authority, identities, manifest, stores
-from strongbox.roles.tls import leaf as leaves
-from strongbox.roles.tls.authority import Authorities, Authority, Keyring
 from strongbox.roles.tls.bearer import LOGIN, PROVIDER, Bearer, quoted
 from strongbox.roles.tls.client_settings import for_java, settings_in
-from strongbox.roles.tls.identities import Identity, Told
-from strongbox.roles.tls.keys import KeyType
-from strongbox.roles.tls.leaf import AuthorityName, Leaf, LeafSpec
-from strongbox.roles.tls.manifest import Entries, Manifest
+from strongbox.roles.tls.pki import authority, issued_certificates, manifest, profiles
+from strongbox.roles.tls.pki import keystores as pki_keystores
+from strongbox.roles.tls.pki.authority import Authorities, Authority, Keyring
+from strongbox.roles.tls.pki.issued_certificates import Identity, Told
+from strongbox.roles.tls.pki.keys import KeyType
+from strongbox.roles.tls.pki.keystores import StoreError
+from strongbox.roles.tls.pki.manifest import Entries, Manifest
+from strongbox.roles.tls.pki.profiles import AuthorityName, Leaf, LeafSpec
 from strongbox.roles.tls.settings import LONGEST_LEAF, TlsSettings
-from strongbox.roles.tls.stores import StoreError
 
 KEYSTORE, TRUSTSTORE = "keystore.pem", "truststore.pem"
 KEYSTORE_12, TRUSTSTORE_12, PASSWORD = "keystore.p12", "truststore.p12", "password"
@@ -145,10 +145,12 @@ class Client:
 
     @property
     def principal(self) -> str:
-        return f"User:{identities.principal(self.name, self.operator)}"
+        return f"User:{issued_certificates.principal(self.name, self.operator)}"
 
     def spec(self, cluster: str) -> LeafSpec:
-        make = leaves.operator if self.operator else leaves.user if self.login else leaves.client
+        make = (
+            profiles.operator if self.operator else profiles.user if self.login else profiles.client
+        )
         return make(cluster, self.name)
 
 
@@ -224,9 +226,9 @@ class Issuer:
         folder, who = self.authorities.folder, (identity.name, identity.operator, identity.listener)
         if not self.unanchored:
             self.sign(identity.authority, manifest.output_entry(identity, identity.told.out))
-        if renewed := identities.on_record(folder, *who):
+        if renewed := issued_certificates.on_record(folder, *who):
             write()
-        identities.record(folder, identity)
+        issued_certificates.record(folder, identity)
         if not renewed:
             write()
 
@@ -293,7 +295,7 @@ def create(
         with _locked(target.parent):
             _recover(target)
             client_key = (client.name, client.operator, client.listener)
-            previous = identities.last(authorities.folder, *client_key)
+            previous = issued_certificates.last(authorities.folder, *client_key)
             _check_free(target, renew, previous is not None, owner)
             if renew:
                 options = previous.told if previous else Told()
@@ -346,17 +348,19 @@ def _as_before(client: Client, folder: Path, told: Told) -> Client:
 
 def for_prometheus(folder: Path, issuer: Issuer) -> None:
     """Issue a client certificate for Prometheus, and write it and the trusted CAs into *folder*."""
-    spec = leaves.prometheus(issuer.authorities.cluster)
+    spec = profiles.prometheus(issuer.authorities.cluster)
     trusted = issuer.trusted(spec.authority)
     leaf = issuer.issue(spec)
 
     def write() -> None:
         atomic_write.write(folder / IGNORE, b"*\n")
-        atomic_write.write(folder / TRUSTED, stores.pem_truststore(trusted))
-        atomic_write.write(folder / IDENTITY, stores.pem_keystore(leaf))
+        atomic_write.write(folder / TRUSTED, pki_keystores.pem_truststore(trusted))
+        atomic_write.write(folder / IDENTITY, pki_keystores.pem_keystore(leaf))
 
     name = spec.common_name
-    issuer.hand_over(Identity(name, True, leaf.certificate, trusted, identities.METRICS), write)
+    issuer.hand_over(
+        Identity(name, True, leaf.certificate, trusted, issued_certificates.METRICS), write
+    )
 
 
 def render(
@@ -372,7 +376,7 @@ def render(
     """
     login, user = client.login, client.name
     oauth = login if isinstance(login, Bearer) else None
-    password = stores.new_password()
+    password = pki_keystores.new_password()
     until = f", until {leaf.certificate.not_valid_after_utc:%Y-%m-%d}" if leaf else ""
     title = f"{owner}{until}."
     notes = [f"# The paths must be absolute: change {place} in all of them when the folder moves."]
@@ -413,8 +417,8 @@ def render(
         COMPRESSION: client.compression,
     }
     keystores = {
-        KEYSTORE: stores.pem_keystore(leaf),
-        KEYSTORE_12: stores.pkcs12_keystore(leaf, password),
+        KEYSTORE: pki_keystores.pem_keystore(leaf),
+        KEYSTORE_12: pki_keystores.pkcs12_keystore(leaf, password),
     } if leaf else {}  # fmt: skip
     compressed = {COMPRESSION: client.compression}
     extra_settings = compressed | (login.java(user, place) if login else {})
@@ -422,8 +426,8 @@ def render(
     contents = {
         IGNORE: b"*\n",
         **keystores,
-        TRUSTSTORE: stores.pem_truststore(trusted),
-        TRUSTSTORE_12: stores.pkcs12_truststore(trusted, password),
+        TRUSTSTORE: pki_keystores.pem_truststore(trusted),
+        TRUSTSTORE_12: pki_keystores.pkcs12_truststore(trusted, password),
         PASSWORD: password.encode(),
         JAVA: java_properties([f"{java}: {title}", *notes], settings),
         JAVA_12: java_properties(
@@ -613,7 +617,7 @@ def _check_free(target: Path, renew: bool, known: bool, owner: str) -> None:
 
 def _until(target: Path) -> str:
     try:
-        certificate = stores.read_pem((target / KEYSTORE).read_bytes())[0]
+        certificate = pki_keystores.read_pem((target / KEYSTORE).read_bytes())[0]
     except (OSError, StoreError):
         return ""
     return f", valid until {certificate.not_valid_after_utc:%Y-%m-%d}"

@@ -11,19 +11,27 @@ from strongbox.compat.arguments import formerly
 from strongbox.engine.operations import Commands
 from strongbox.engine.session import options
 from strongbox.operator_io.errors import OperatorError
-from strongbox.roles.tls import anchors, authority
-from strongbox.roles.tls.authority import Authorities
+from strongbox.roles.tls import trust_anchors
 from strongbox.roles.tls.certificates import HostCertificates
+from strongbox.roles.tls.csr import all_are_signed
 from strongbox.roles.tls.facts import stores_question
-from strongbox.roles.tls.findings import StoreObservation
-from strongbox.roles.tls.leaf import AuthorityName
-from strongbox.roles.tls.manifest import Manifest
+from strongbox.roles.tls.manifest_signing import sign_ca_directory
 from strongbox.roles.tls.operations import key_and_trust_stores, keyring, only_wanted
+from strongbox.roles.tls.pki import authority
+from strongbox.roles.tls.pki.authority import Authorities
+from strongbox.roles.tls.pki.manifest import Manifest
+from strongbox.roles.tls.pki.profiles import AuthorityName
 from strongbox.roles.tls.plan import Decision
-from strongbox.roles.tls.reading import CertificateError, Reading, found, now, reading, strangers
-from strongbox.roles.tls.requests import all_are_signed
 from strongbox.roles.tls.settings import TlsSettings
-from strongbox.roles.tls.signing import sign_ca_directory
+from strongbox.roles.tls.store_diff import StoreObservation
+from strongbox.roles.tls.store_state import (
+    CertificateError,
+    Reading,
+    found,
+    now,
+    reading,
+    strangers,
+)
 
 question = stores_question  # its former name
 
@@ -72,14 +80,14 @@ def refuse_strangers(certificates: HostCertificates, seen: Mapping[str, StoreObs
 
 
 def _authenticate(
-    certificates: HostCertificates, seen: anchors.Seen, authorities: Authorities
+    certificates: HostCertificates, seen: trust_anchors.Seen, authorities: Authorities
 ) -> list[Manifest]:
     """Authenticate the manifests of the host's CAs, and return them.
 
     A dry run opens no CA key, and only warns about a CA that the host's trust anchors do not cover.
     """
     try:
-        manifests = anchors.manifests(certificates, seen, authorities, now())
+        manifests = trust_anchors.manifests(certificates, seen, authorities, now())
         for ca_manifest, trusted in () if options().dry else manifests:
             ca_manifest.prove(keyring(certificates.settings), trusted)
     except OperatorError as error:

@@ -26,13 +26,13 @@ from strongbox.engine.facts import END, Fact, marked, shell_words
 from strongbox.engine.listener import Listener
 from strongbox.engine.operations import known
 from strongbox.engine.plan import PathState
-from strongbox.roles.tls import stores as files
 from strongbox.roles.tls.certificates import HostCertificates
-from strongbox.roles.tls.external import Chain
-from strongbox.roles.tls.findings import StoreObservation, text_of
 from strongbox.roles.tls.host.stores import AskedStore, StoresThere, StoreThere, stores
-from strongbox.roles.tls.leaf import LeafSpec
-from strongbox.roles.tls.stores import StoreError, StorePaths, StoreType
+from strongbox.roles.tls.pki import keystores
+from strongbox.roles.tls.pki.external_ca import Chain
+from strongbox.roles.tls.pki.keystores import StoreError, StorePaths, StoreType
+from strongbox.roles.tls.pki.profiles import LeafSpec
+from strongbox.roles.tls.store_diff import StoreObservation, text_of
 
 _ANSWER_S, _AGAIN_S = 5, 0.3  # a port's handshake timeout, and the pause between polls
 
@@ -70,7 +70,7 @@ def read_stores(there: StoresThere) -> HostStores:
 def certificates(pem: bytes) -> Chain:
     """Parse PEM certificates. Return an empty tuple if there are none or one is damaged."""
     try:
-        return files.read_pem(pem)
+        return keystores.read_pem(pem)
     except StoreError:
         return ()
 
@@ -114,12 +114,12 @@ def stores_question(certificates: HostCertificates) -> Question[StoresThere]:
 def _asked(certificates: HostCertificates, base: str) -> AskedStore:
     paths = certificates.paths(base)
     (other,) = (
-        files.paths(base, store_type)
+        keystores.paths(base, store_type)
         for store_type in StoreType
         if store_type is not certificates.type_of(base)
     )
     return AskedStore(
-        paths.keystore, paths.truststore, paths.password, files.new_key(base), [*other.all()]
+        paths.keystore, paths.truststore, paths.password, keystores.new_key(base), [*other.all()]
     )
 
 
@@ -137,7 +137,7 @@ class SigningRequest(Fact[bytes]):
     def command(self, base: str, spec: LeafSpec) -> StringCommand:
         names = map(text_of, spec.general_names)
         argv = [
-            "openssl", "req", "-new", "-sha256", "-key", files.new_key(base),
+            "openssl", "req", "-new", "-sha256", "-key", keystores.new_key(base),
             "-subj", f"/O={spec.organization}/OU={spec.unit}/CN={spec.common_name}",
             "-addext", f"subjectAltName={','.join(names)}",
             "-addext", "keyUsage=critical,digitalSignature",

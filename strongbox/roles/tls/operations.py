@@ -24,16 +24,17 @@ from strongbox.engine.operations import (
 )
 from strongbox.engine.plan import Kind, ManagedFile
 from strongbox.operator_io.errors import OperatorError
-from strongbox.roles.tls import anchors, authority, external, stores
-from strongbox.roles.tls.authority import Authorities, AuthorityError, Keyring
+from strongbox.roles.tls import trust_anchors
 from strongbox.roles.tls.certificates import HostCertificates
+from strongbox.roles.tls.csr import ask, have_signed
 from strongbox.roles.tls.facts import HostStores
-from strongbox.roles.tls.findings import summary, trust_summary, wanted_summary
+from strongbox.roles.tls.pki import authority, external_ca, keystores
+from strongbox.roles.tls.pki.authority import Authorities, AuthorityError, Keyring
+from strongbox.roles.tls.pki.keystores import StoreType
 from strongbox.roles.tls.plan import Decision
-from strongbox.roles.tls.reading import Reading, now
-from strongbox.roles.tls.requests import ask, have_signed
 from strongbox.roles.tls.settings import TlsSettings
-from strongbox.roles.tls.stores import StoreType
+from strongbox.roles.tls.store_diff import summary, trust_summary, wanted_summary
+from strongbox.roles.tls.store_state import Reading, now
 
 MODE = "640"  # readable by the service's group, which has no other member
 
@@ -122,14 +123,14 @@ def _prove_new_trust(
     if not gained:
         return
     # The external roots are covered by the manifest, which is authenticated below.
-    known_cas = (*authorities.known(), *external.roots(authorities.folder, now()))
+    known_cas = (*authorities.known(), *external_ca.roots(authorities.folder, now()))
     if any(ca not in known_cas or ca in authorities.retired() for ca in gained):
         raise AuthorityError(
             f"{authorities.folder} changed during the run: find out who changed this CA directory "
             "(git status), then run again"
         )
     keys = keyring(certificates.settings)
-    anchors.prove(certificates, reading.seen.stores, authorities, now(), keys)
+    trust_anchors.prove(certificates, reading.seen.stores, authorities, now(), keys)
 
 
 def keyring(settings: TlsSettings) -> Keyring:
@@ -184,10 +185,10 @@ def _write_trust(
     """
     paths = certificates.paths(base)
     if paths.password and paths.password not in seen.files:
-        yield _write(certificates, paths.password, stores.new_password().encode())
+        yield _write(certificates, paths.password, keystores.new_password().encode())
     if decision.writes:
-        content = stores.truststore(certificates.type_of(base), decision.wanted.trusted)
-        convert = partial(stores.trust_command, certificates.java, paths.password)
+        content = keystores.truststore(certificates.type_of(base), decision.wanted.trusted)
+        convert = partial(keystores.trust_command, certificates.java, paths.password)
         yield _write(certificates, paths.truststore, content, convert if paths.password else None)
 
 
@@ -201,14 +202,14 @@ def _write_key(
         yield from ask(base, spec, desired.external, not decision.seen.asked)
     elif decision.signed:
         # Combine the key that the host generated with the chain that the external CA signed.
-        key, content = stores.new_key(base), stores.pem_truststore(decision.signed)
-        convert = partial(stores.certified_command, paths.password, key)
+        key, content = keystores.new_key(base), keystores.pem_truststore(decision.signed)
+        convert = partial(keystores.certified_command, paths.password, key)
         yield _write(certificates, paths.keystore, content, convert)
         yield StringCommand("rm -f", QuoteString(key))
     elif decision.issue:
         issuer, keys = authorities.current(spec.authority, now()), keyring(certificates.settings)
-        content = stores.pem_keystore(keys.issue(spec, issuer, desired.lifetime, now()))
-        convert = partial(stores.key_command, paths.password)
+        content = keystores.pem_keystore(keys.issue(spec, issuer, desired.lifetime, now()))
+        convert = partial(keystores.key_command, paths.password)
         yield _write(certificates, paths.keystore, content, convert if paths.password else None)
 
 
@@ -265,9 +266,9 @@ def only_wanted(old: Mapping[str, StoreType], unused: Sequence[str]) -> Commands
         yield _remove(base, [other for other in StoreType if other is not kind])
     for base in unused:
         changing(f"{base}: remove the key and truststore, which nothing uses")
-        yield _remove(base, StoreType, stores.new_key(base))
+        yield _remove(base, StoreType, keystores.new_key(base))
 
 
 def _remove(base: str, kinds: Iterable[StoreType], *more: str) -> StringCommand:
-    files = [path for kind in kinds for path in stores.paths(base, kind).all()]
+    files = [path for kind in kinds for path in keystores.paths(base, kind).all()]
     return StringCommand("rm -f", *shell_words([*files, *more]))

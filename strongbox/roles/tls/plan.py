@@ -12,8 +12,8 @@ from dataclasses import dataclass, replace
 
 from cryptography import x509
 
-from strongbox.roles.tls.external import Chain, External, ExternalError
-from strongbox.roles.tls.findings import (
+from strongbox.roles.tls.pki.external_ca import Chain, External, ExternalError
+from strongbox.roles.tls.store_diff import (
     IN_TIME,
     Finding,
     Reason,

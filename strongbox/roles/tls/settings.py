@@ -13,10 +13,10 @@ from strongbox.engine.settings import Hostname, RoleSettings, Settings, disagree
 from strongbox.operator_io.secret_source import Source, command_words
 from strongbox.roles.custody.vault.settings import ADDRESS
 from strongbox.roles.tls.key_services.settings import KeyServiceSettings, refuse_shared_logins
-from strongbox.roles.tls.keys import KeyType
-from strongbox.roles.tls.leaf import COMMON_NAME_LIMIT, AuthorityName
-from strongbox.roles.tls.passphrase import DEFAULT_VARIABLE
-from strongbox.roles.tls.stores import StoreType
+from strongbox.roles.tls.pki.keys import KeyType
+from strongbox.roles.tls.pki.keystores import StoreType
+from strongbox.roles.tls.pki.passphrase import DEFAULT_VARIABLE
+from strongbox.roles.tls.pki.profiles import COMMON_NAME_LIMIT, AuthorityName
 
 LONGEST_LEAF = 825  # days
 LONGEST_AUTHORITY = 7305  # days, twenty years

@@ -9,7 +9,6 @@ from pathlib import Path
 from pyinfra import logger
 
 from strongbox.operator_io import atomic_write
-from strongbox.roles.tls import keys
 from strongbox.roles.tls.key_services import reference
 from strongbox.roles.tls.key_services.reference import KeyReference
 from strongbox.roles.tls.key_services.service import (
@@ -19,7 +18,8 @@ from strongbox.roles.tls.key_services.service import (
     remote_key,
 )
 from strongbox.roles.tls.key_services.settings import KeyServiceSettings, connect
-from strongbox.roles.tls.keys import KeyType, PrivateKey
+from strongbox.roles.tls.pki import keys
+from strongbox.roles.tls.pki.keys import KeyType, PrivateKey
 
 
 def create_key(

@@ -22,7 +22,7 @@ from strongbox.roles.tls.key_services.service import (
     KeyServiceError,
     missing,
 )
-from strongbox.roles.tls.keys import KeyType
+from strongbox.roles.tls.pki.keys import KeyType
 
 if TYPE_CHECKING:
     from strongbox.roles.tls.key_services.settings import KeyServiceSettings

@@ -25,7 +25,7 @@ from strongbox.roles.tls.key_services.service import (
     tested_key,
 )
 from strongbox.roles.tls.key_services.settings import KINDS, KeyServiceSettings, connect
-from strongbox.roles.tls.keys import PrivateKey
+from strongbox.roles.tls.pki.keys import PrivateKey
 
 SUFFIX = ".key.json"
 PLACES = {"pkcs11": "an HSM (PKCS#11)", "vault": "Vault transit", "aws_kms": "AWS KMS"}

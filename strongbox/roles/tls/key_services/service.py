@@ -12,7 +12,7 @@ from cryptography.hazmat.primitives.asymmetric import ec, padding, rsa
 from cryptography.hazmat.primitives.asymmetric.types import PublicKeyTypes
 
 from strongbox.operator_io.errors import OperatorError
-from strongbox.roles.tls.keys import KeyType, PrivateKey
+from strongbox.roles.tls.pki.keys import KeyType, PrivateKey
 
 POLICY = "compare the permissions with `strongbox ca policy -i INVENTORY`"
 

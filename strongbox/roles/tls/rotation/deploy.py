@@ -15,21 +15,22 @@ from functools import partial
 from pyinfra import host, logger
 
 from strongbox.engine.operations import barrier, once
-from strongbox.roles.tls import anchors, manifest
-from strongbox.roles.tls.authority import Authorities, Stage
+from strongbox.roles.tls import trust_anchors
+from strongbox.roles.tls.csr import all_are_signed
 from strongbox.roles.tls.deploy import open_keys, refuse_answers, refuse_strangers
 from strongbox.roles.tls.facts import look, served
-from strongbox.roles.tls.leaf import AuthorityName
+from strongbox.roles.tls.manifest_signing import sign_ca_directory, sign_retirements
 from strongbox.roles.tls.operations import key_and_trust_stores, loose
+from strongbox.roles.tls.pki import manifest
+from strongbox.roles.tls.pki.authority import Authorities, Stage
+from strongbox.roles.tls.pki.profiles import AuthorityName
 from strongbox.roles.tls.plan import Decision
-from strongbox.roles.tls.reading import CertificateError, Reading, decided, now, reading
-from strongbox.roles.tls.requests import all_are_signed
-from strongbox.roles.tls.rotation import operations, table
-from strongbox.roles.tls.rotation.members import Fleet, forwards_to_siem, load, successions
+from strongbox.roles.tls.rotation import operations, plan_table
 from strongbox.roles.tls.rotation.operations import on_this_machine
+from strongbox.roles.tls.rotation.participants import Fleet, forwards_to_siem, load, successions
 from strongbox.roles.tls.rotation.plan import Place, Step, foresee
 from strongbox.roles.tls.rotation.settings import Rotate
-from strongbox.roles.tls.signing import sign_ca_directory, sign_retirements
+from strongbox.roles.tls.store_state import CertificateError, Reading, decided, now, reading
 
 
 @dataclass(frozen=True)
@@ -104,7 +105,7 @@ def _outlook(fleet: Fleet) -> Outlook:
         name: foresee(item, renew, name in announces, trust_updates)
         for name, item in ca_states.items()
     }
-    table.show(decisions, authorities, announces, forecasts, fleet.settings.left_alone)
+    plan_table.show(decisions, authorities, announces, forecasts, fleet.settings.left_alone)
     issuing = {
         name
         for name, item in forecasts.items()
@@ -301,7 +302,7 @@ def announce_authorities(fleet: Fleet, names: Sequence[AuthorityName]) -> None:
     trusted = [
         certificate
         for host_certificates in (fleet.hosts.values() if lost else ())
-        for _, host_anchors in anchors.manifests(
+        for _, host_anchors in trust_anchors.manifests(
             host_certificates, reading(host_certificates).seen.stores, authorities, now()
         )
         for certificate in host_anchors

@@ -12,18 +12,18 @@ from pyinfra.api.exceptions import OperationError
 from pyinfra.api.operation import operation
 
 from strongbox.engine.operations import Commands
-from strongbox.roles.tls import manifest, new_authority
-from strongbox.roles.tls.authority import Authorities, Authority, Stage
 from strongbox.roles.tls.certificates import HostCertificates
 from strongbox.roles.tls.facts import look
-from strongbox.roles.tls.identities import Identity
 from strongbox.roles.tls.key_services.creation import destroy_commands
-from strongbox.roles.tls.leaf import AuthorityName
 from strongbox.roles.tls.operations import keyring
-from strongbox.roles.tls.reading import now
-from strongbox.roles.tls.rotation.members import successions
+from strongbox.roles.tls.pki import ca_lifecycle, manifest
+from strongbox.roles.tls.pki.authority import Authorities, Authority, Stage
+from strongbox.roles.tls.pki.issued_certificates import Identity
+from strongbox.roles.tls.pki.profiles import AuthorityName
+from strongbox.roles.tls.rotation.participants import successions
 from strongbox.roles.tls.rotation.plan import SIEM, Succession
 from strongbox.roles.tls.settings import TlsSettings
+from strongbox.roles.tls.store_state import now
 from strongbox.services.systemd import Service
 
 Hosts = Mapping[str, HostCertificates]
@@ -70,7 +70,7 @@ def announce_authorities(
             logger.warning(
                 f"the new {name} CA signs these too; review them: {'; '.join(inherited.values())}"
             )
-        successor = new_authority.announce(
+        successor = ca_lifecycle.announce(
             load()[0], name, keyring(settings), now(), lost=lost, anchors=anchors,
             days=settings.authority_days, key_type=settings.key_type,
         )  # fmt: skip
@@ -86,9 +86,9 @@ def replace_expired(load: Load, settings: TlsSettings) -> None:
     for name in load()[0].generations:
         if load()[0].expired(name, now()):
             announce_authorities([name], load, settings)
-            new_authority.advance(load()[0].generations[name][-1], Stage.ISSUING)
+            ca_lifecycle.advance(load()[0].generations[name][-1], Stage.ISSUING)
             for old in load()[0].replaced(name):
-                _tell_how_to_destroy(new_authority.advance(old, Stage.RETIRED), settings)
+                _tell_how_to_destroy(ca_lifecycle.advance(old, Stage.RETIRED), settings)
 
 
 def advance_authorities(
@@ -111,7 +111,7 @@ def advance_authorities(
         )
     for name, rotation in rotations.items():
         for number, stage in rotation.changes():
-            advanced = new_authority.advance(load()[0].generation(name, number), stage)
+            advanced = ca_lifecycle.advance(load()[0].generation(name, number), stage)
             host.log(f"CA {name} g{number} {_SAID[stage]}")
             if stage is Stage.RETIRED:
                 _tell_how_to_destroy(advanced, next(iter(hosts.values())).settings)

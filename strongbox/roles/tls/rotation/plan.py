@@ -20,7 +20,7 @@ from dataclasses import dataclass, replace
 from enum import StrEnum
 from typing import TypeVar
 
-from strongbox.roles.tls.authority import Stage
+from strongbox.roles.tls.pki.authority import Stage
 
 Place = tuple[str, str]
 """A host, and the path without ending of one of its stores."""

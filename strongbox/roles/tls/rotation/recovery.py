@@ -15,11 +15,11 @@ from pyinfra import host
 from strongbox.engine.operations import barrier, once
 from strongbox.roles.tls.deploy import open_keys, refuse_strangers
 from strongbox.roles.tls.facts import look, served
+from strongbox.roles.tls.manifest_signing import sign_ca_directory
 from strongbox.roles.tls.operations import key_and_trust_stores
-from strongbox.roles.tls.reading import CertificateError, decided, found, now
 from strongbox.roles.tls.rotation.deploy import once_for_all, replace_expired
-from strongbox.roles.tls.rotation.members import Fleet, load
-from strongbox.roles.tls.signing import sign_ca_directory
+from strongbox.roles.tls.rotation.participants import Fleet, load
+from strongbox.roles.tls.store_state import CertificateError, decided, found, now
 
 
 def outlook(fleet: Fleet, serves: Callable[[], bool]) -> None:

@@ -19,7 +19,7 @@ from cryptography.hazmat.primitives import hashes
 from cryptography.hazmat.primitives.asymmetric import ec, padding, rsa
 
 from strongbox.operator_io.text import decode
-from strongbox.roles.tls.keys import PrivateKey
+from strongbox.roles.tls.pki.keys import PrivateKey
 
 _PREFIX = b"strongbox signed statement 1\n"
 

@@ -31,12 +31,13 @@ from cryptography.exceptions import InvalidSignature
 
 from strongbox.operator_io.errors import OperatorError
 from strongbox.operator_io.text import decode, trim
-from strongbox.roles.tls import keys
 from strongbox.roles.tls.key_services import reference
 from strongbox.roles.tls.key_services.reference import KeyReference
 from strongbox.roles.tls.key_services.service import KeyServiceError
-from strongbox.roles.tls.keys import PrivateKey
-from strongbox.roles.tls.leaf import (
+from strongbox.roles.tls.pki import keys
+from strongbox.roles.tls.pki.keys import PrivateKey
+from strongbox.roles.tls.pki.passphrase import Passphrase, is_available, read
+from strongbox.roles.tls.pki.profiles import (
     AuthorityName,
     Leaf,
     LeafError,
@@ -44,7 +45,6 @@ from strongbox.roles.tls.leaf import (
     authority_subject,
     issue,
 )
-from strongbox.roles.tls.passphrase import Passphrase, is_available, read
 from strongbox.roles.tls.settings import TlsSettings
 
 _KEY_SUFFIX = ".key.age"

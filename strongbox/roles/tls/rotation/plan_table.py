@@ -11,8 +11,8 @@ from cryptography import x509
 from rich.console import Console
 from rich.table import Table
 
-from strongbox.roles.tls.authority import Authorities
-from strongbox.roles.tls.leaf import AuthorityName, common_name
+from strongbox.roles.tls.pki.authority import Authorities
+from strongbox.roles.tls.pki.profiles import AuthorityName, common_name
 from strongbox.roles.tls.plan import Decision
 from strongbox.roles.tls.rotation.plan import SIEM, Forecast, Place, Step
 

@@ -25,9 +25,9 @@ from strongbox.engine.settings import CLIENT_NAME
 from strongbox.operator_io import atomic_write
 from strongbox.operator_io.errors import OperatorError
 from strongbox.operator_io.text import decode
-from strongbox.roles.tls import stores
-from strongbox.roles.tls.leaf import AuthorityName
-from strongbox.roles.tls.stores import StoreError
+from strongbox.roles.tls.pki import keystores
+from strongbox.roles.tls.pki.keystores import StoreError
+from strongbox.roles.tls.pki.profiles import AuthorityName
 
 FOLDER = "issued"
 # The pseudo listener name of the certificate that Prometheus presents to hosts.
@@ -129,7 +129,7 @@ def record(folder: Path, identity: Identity) -> None:
     path = _path(folder, identity.name, identity.operator, identity.listener)
     path.parent.mkdir(mode=0o755, exist_ok=True)
     options = "".join(f"{name}: {value}\n" for name, value in vars(identity.told).items() if value)
-    certificates = stores.pem_truststore((identity.certificate, *identity.trusts))
+    certificates = keystores.pem_truststore((identity.certificate, *identity.trusts))
     atomic_write.write(path, options.encode() + certificates, 0o644)
 
 
@@ -165,7 +165,7 @@ def load(folder: Path) -> Sequence[Identity]:
 def _read(path: Path, name: re.Match[str]) -> Identity:
     try:
         data = path.read_bytes()
-        certificate, *trusts = stores.read_pem(data)
+        certificate, *trusts = keystores.read_pem(data)
     except (OSError, StoreError) as error:
         reason = getattr(error, "strerror", None) or error
         raise IdentityError(

@@ -15,10 +15,16 @@ from cryptography import x509
 from cryptography.exceptions import InvalidSignature, UnsupportedAlgorithm
 from cryptography.x509.oid import ExtendedKeyUsageOID
 
-from strongbox.roles.tls import keys, stores
-from strongbox.roles.tls.external import SERVER_PROFILE, Chain, External, ExternalError, ca_powers
-from strongbox.roles.tls.leaf import CLOCK_SKEW, LeafSpec, expiry, key_usage
-from strongbox.roles.tls.stores import fingerprints
+from strongbox.roles.tls.pki import keys, keystores
+from strongbox.roles.tls.pki.external_ca import (
+    SERVER_PROFILE,
+    Chain,
+    External,
+    ExternalError,
+    ca_powers,
+)
+from strongbox.roles.tls.pki.keystores import fingerprints
+from strongbox.roles.tls.pki.profiles import CLOCK_SKEW, LeafSpec, expiry, key_usage
 
 E = TypeVar("E", bound=x509.ExtensionType)
 
@@ -345,7 +351,7 @@ def summary(certificate: x509.Certificate) -> list[str]:
         f"key {keys.type_of(certificate.public_key()) or 'another type'}",
         f"expires {minute(certificate.not_valid_after_utc)}",
         f"serial {certificate.serial_number:040x}",
-        f"sha256 {stores.fingerprint(certificate)}",
+        f"sha256 {keystores.fingerprint(certificate)}",
     ]
 
 
@@ -370,6 +376,6 @@ def trust_summary(certificates: Sequence[x509.Certificate]) -> list[str]:
     """Return one diff line for each trusted CA, sorted."""
     return sorted(
         f"trusts {item.subject.rfc4514_string()} until {minute(item.not_valid_after_utc)} "
-        f"sha256 {stores.fingerprint(item)}"
+        f"sha256 {keystores.fingerprint(item)}"
         for item in certificates
     )

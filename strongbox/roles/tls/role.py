@@ -14,12 +14,13 @@ from strongbox.engine.operations import known, once
 from strongbox.engine.plan import Kind
 from strongbox.engine.session import options
 from strongbox.operator_io.errors import OperatorError
-from strongbox.roles.tls import anchors, authority
+from strongbox.roles.tls import trust_anchors
+from strongbox.roles.tls.ca_key_check import CA_KEYS, check_ca_keys
 from strongbox.roles.tls.certificates import HostCertificates
 from strongbox.roles.tls.facts import CLOCK, stores_question
-from strongbox.roles.tls.key_check import CA_KEYS, check_ca_keys
 from strongbox.roles.tls.operations import MODE
-from strongbox.roles.tls.reading import now, reading
+from strongbox.roles.tls.pki import authority
+from strongbox.roles.tls.store_state import now, reading
 
 CERTIFICATES = Check(
     "stores.certificates",
@@ -39,13 +40,13 @@ CLOCKS = Check(
 _IN_STEP_S = 5  # close enough to order events on different hosts
 
 
-def authentication_failures(certificates: HostCertificates, seen: anchors.Seen) -> list[str]:
+def authentication_failures(certificates: HostCertificates, seen: trust_anchors.Seen) -> list[str]:
     """Return a finding for everything in the CA directory that the host's trusted CAs do not
     authenticate.
     """
     authorities = authority.load(certificates.settings.authority_dir, certificates.cluster)
     try:
-        manifests = anchors.manifests(certificates, seen, authorities, now())
+        manifests = trust_anchors.manifests(certificates, seen, authorities, now())
         unproven = [
             item for ca_manifest, trusted in manifests for item in ca_manifest.unproven(trusted)
         ]

@@ -14,14 +14,15 @@ from strongbox.compat.arguments import formerly
 from strongbox.engine.fact_cache import recall
 from strongbox.engine.operations import known, once
 from strongbox.operator_io.errors import OperatorError
-from strongbox.roles.tls import authority, external, identities
-from strongbox.roles.tls.authority import Authorities
 from strongbox.roles.tls.certificates import HostCertificates, Store
-from strongbox.roles.tls.external import Chain, ExternalError
 from strongbox.roles.tls.facts import CLOCK, HostStores, read_stores, stores_question
-from strongbox.roles.tls.findings import StoreObservation, StoreWanted, signed_by
-from strongbox.roles.tls.leaf import CLOCK_SKEW, AuthorityName
+from strongbox.roles.tls.pki import authority, issued_certificates
+from strongbox.roles.tls.pki import external_ca as pki_external_ca
+from strongbox.roles.tls.pki.authority import Authorities
+from strongbox.roles.tls.pki.external_ca import Chain, ExternalError
+from strongbox.roles.tls.pki.profiles import CLOCK_SKEW, AuthorityName
 from strongbox.roles.tls.plan import Decision, decide, stranger_of
+from strongbox.roles.tls.store_diff import StoreObservation, StoreWanted, signed_by
 
 ZERO = datetime.timedelta()
 # Smaller clock offsets get no warning: a busy host responds seconds late.
@@ -125,12 +126,12 @@ def wanted_stores(
     authorities = authority.load(settings.authority_dir, certificates.cluster)
     folder, external_ca = authorities.folder, None
     if settings.client_issuer == "external":
-        issued = identities.load(folder)
+        issued = issued_certificates.load(folder)
         has_signer = settings.external_signer is not None
-        external_ca = external.load(folder, certificates.hostname, issued, now, has_signer)
+        external_ca = pki_external_ca.load(folder, certificates.hostname, issued, now, has_signer)
     # Externally signed certificates must still be recognised after a switch back to the cluster's
     # own CA.
-    issuers = (*authorities.known(), *(() if external_ca else external.roots(folder, now)))
+    issuers = (*authorities.known(), *(() if external_ca else pki_external_ca.roots(folder, now)))
     desired = {}
     for base, store in certificates.stores.items():
         spec, exchange = replace(store.spec, key_type=settings.key_type), None
@@ -158,9 +159,9 @@ def _trusted(store: Store, authorities: Authorities, now: datetime.datetime) -> 
         CAs.
     """
     if not store.issuers:
-        roots = external.roots(authorities.folder, now) if store.kafka_client else ()
+        roots = pki_external_ca.roots(authorities.folder, now) if store.kafka_client else ()
         return (*authorities.trusted(store.spec.authority, now), *roots)
-    external_cas = external.issuers(store.issuers)
+    external_cas = pki_external_ca.issuers(store.issuers)
     if own := [ca for ca in external_cas if ca in authorities.known()]:
         raise ExternalError(
             f"{store.issuers}: {own[0].subject.rfc4514_string()} is this cluster's own CA, whose "
@@ -215,7 +216,7 @@ def strangers(
     """
     # An external root may have signed a host's certificate directly, before a switch back to the
     # cluster's own CA.
-    roots = external.roots(authorities.folder, now)
+    roots = pki_external_ca.roots(authorities.folder, now)
     return {
         base: stranger_of(
             seen[base],

@@ -14,15 +14,16 @@ from cryptography.x509.oid import SignatureAlgorithmOID
 from strongbox.compliance.checks import CouldNotLook
 from strongbox.compliance.crypto_assets import Algorithm, Asset, Certificate, KeyKind
 from strongbox.engine.host_role import Part
-from strongbox.roles.tls import authority, findings, identities
-from strongbox.roles.tls.authority import Authorities, Authority, Stage
+from strongbox.roles.tls import store_diff
 from strongbox.roles.tls.certificates import HostCertificates
+from strongbox.roles.tls.expiry_report import RENEW
 from strongbox.roles.tls.facts import HostStores
 from strongbox.roles.tls.key_services.reference import PLACES
 from strongbox.roles.tls.key_services.settings import KeyServiceSettings
-from strongbox.roles.tls.leaf import common_name
-from strongbox.roles.tls.overview import RENEW
-from strongbox.roles.tls.reading import found
+from strongbox.roles.tls.pki import authority, issued_certificates
+from strongbox.roles.tls.pki.authority import Authorities, Authority, Stage
+from strongbox.roles.tls.pki.profiles import common_name
+from strongbox.roles.tls.store_state import found
 
 _CURVES = {"secp256r1": "P-256", "secp384r1": "P-384", "secp521r1": "P-521"}
 _SIGNATURES = {
@@ -42,7 +43,7 @@ def ca_key_place(ca: Authority) -> str:
 def ca_key_protection(ca: Authority, declared: Sequence[KeyServiceSettings] = ()) -> str:
     """Describe how a CA's private key is protected, without contacting a key service.
 
-    The `key_check` module verifies the protection.
+    The `ca_key_check` module verifies the protection.
     """
     if not ca.reference:
         return "the CA passphrase (age, scrypt)"
@@ -142,15 +143,15 @@ def of_authorities(
 
 def of_clients(authorities: Authorities) -> Iterator[Certificate]:
     """Yield an inventory entry for the newest certificate of each client bundle."""
-    for client in identities.load(authorities.folder):
+    for client in issued_certificates.load(authorities.folder):
         if client.has_certificate:
             name = f"client certificate {client.principal} {client.listener}".strip()
             asset = certificate_asset(
                 client.certificate, name, "mTLS client", "client bundle", "its holder"
             )
-            if not any(findings.signed_by(client.certificate, ca) for ca in authorities.known()):
+            if not any(store_diff.signed_by(client.certificate, ca) for ca in authorities.known()):
                 error = (
-                    f"its record in {authorities.folder / identities.FOLDER} is not from a CA of "
+                    f"its record in {authorities.folder / issued_certificates.FOLDER} is not from a CA of "
                     f"this cluster: restore that file, or run `{client.command}`"
                 )
                 asset = replace(asset, created=None, date_error=error, is_observed=False)

@@ -8,15 +8,15 @@ from dataclasses import dataclass, replace
 
 from cryptography import x509
 
-from strongbox.roles.tls import authority, identities
-from strongbox.roles.tls.authority import Authorities, Authority, Stage
 from strongbox.roles.tls.certificates import HostCertificates
-from strongbox.roles.tls.findings import StoreObservation, signed_by
-from strongbox.roles.tls.identities import Identity
-from strongbox.roles.tls.leaf import AuthorityName, sender
-from strongbox.roles.tls.reading import now
+from strongbox.roles.tls.pki import authority, issued_certificates
+from strongbox.roles.tls.pki.authority import Authorities, Authority, Stage
+from strongbox.roles.tls.pki.issued_certificates import Identity
+from strongbox.roles.tls.pki.profiles import AuthorityName, sender
 from strongbox.roles.tls.rotation.plan import ELSEWHERE, SIEM, Member, Place, Succession
 from strongbox.roles.tls.rotation.settings import Rotate, RotateSettings
+from strongbox.roles.tls.store_diff import StoreObservation, signed_by
+from strongbox.roles.tls.store_state import now
 from strongbox.services.systemd import Service
 
 
@@ -67,8 +67,8 @@ def load(fleet: Fleet) -> tuple[Authorities, Sequence[Identity]]:
     """
     certificates = fleet.first
     authorities = authority.load(certificates.settings.authority_dir, certificates.cluster)
-    issued = identities.load(authorities.folder)
-    cut_off = {identities.named(issued, name).principal for name in fleet.settings.cut_off}
+    issued = issued_certificates.load(authorities.folder)
+    cut_off = {issued_certificates.named(issued, name).principal for name in fleet.settings.cut_off}
     return authorities, [item for item in issued if item.principal not in cut_off]
 
 

@@ -18,7 +18,7 @@ from cryptography.hazmat.primitives import hashes
 from cryptography.x509.oid import ExtendedKeyUsageOID, NameOID
 
 from strongbox.operator_io.errors import OperatorError
-from strongbox.roles.tls.keys import KeyType, PrivateKey, generate
+from strongbox.roles.tls.pki.keys import KeyType, PrivateKey, generate
 
 # X.520 allows no longer common name; Java and OpenSSL refuse to encode one.
 COMMON_NAME_LIMIT = 64

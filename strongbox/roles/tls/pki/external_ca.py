@@ -37,10 +37,10 @@ from cryptography.x509.verification import (
 from strongbox.operator_io import atomic_write
 from strongbox.operator_io.errors import OperatorError
 from strongbox.operator_io.text import decode
-from strongbox.roles.tls import algorithms, keys, stores
-from strongbox.roles.tls.identities import Identity
-from strongbox.roles.tls.leaf import LeafSpec, general_name
-from strongbox.roles.tls.stores import StoreError
+from strongbox.roles.tls.pki import keys, keystores, unsupported_algorithms
+from strongbox.roles.tls.pki.issued_certificates import Identity
+from strongbox.roles.tls.pki.keystores import StoreError
+from strongbox.roles.tls.pki.profiles import LeafSpec, general_name
 
 FOLDER = "external"
 ROOTS = "trusted.pem"
@@ -145,7 +145,7 @@ class External:
                     f"signed chain nor in {ROOTS}"
                 )
             elif "AlgorithmIdentifier" in reason:  # the verifier's debug output
-                reason = algorithms.unsupported(cert_path)
+                reason = unsupported_algorithms.unsupported(cert_path)
             elif "unsupported" in reason and self._openssl_accepts(chain, now):
                 reason = ""
             if reason:
@@ -227,7 +227,7 @@ class External:
         if not self.answer:
             return ()
         try:
-            delivered = stores.read_delivered(self.answer)
+            delivered = keystores.read_delivered(self.answer)
         except StoreError as error:
             raise ExternalError(f"it {error}") from None
         matching = [item for item in delivered if _has_key(item, public_key)]
@@ -289,7 +289,7 @@ def roots(authorities: Path, now: datetime.datetime) -> Chain:
     """
     path = authorities / FOLDER / ROOTS
     try:
-        certificates = stores.read_delivered(path.read_bytes())
+        certificates = keystores.read_delivered(path.read_bytes())
     except FileNotFoundError:
         return ()
     except (OSError, StoreError) as error:
@@ -315,7 +315,7 @@ def issuers(file: str) -> Chain:
     """
     path = Path(file).expanduser()
     try:
-        certificates = stores.read_delivered(path.read_bytes())
+        certificates = keystores.read_delivered(path.read_bytes())
     except (OSError, StoreError) as error:
         reason = getattr(error, "strerror", None) or error
         raise ExternalError(
@@ -376,7 +376,7 @@ def write_answer(external: External, chain: Chain) -> External:
     """Save the chain that the external CA signed, until it is installed on the host and as a
     record.
     """
-    content = stores.pem_truststore(chain)
+    content = keystores.pem_truststore(chain)
     try:
         atomic_write.write(external.answer_path, content, 0o644)
     except OSError as error:

@@ -13,15 +13,15 @@ from pyinfra.api.command import FileUploadCommand, FunctionCommand, QuoteString,
 from pyinfra.api.operation import operation
 
 from strongbox.engine.operations import Commands, known, once, refuse, stop_run
-from strongbox.roles.tls import external, signer, stores
 from strongbox.roles.tls.certificates import HostCertificates
-from strongbox.roles.tls.external import External
 from strongbox.roles.tls.facts import SigningRequest
-from strongbox.roles.tls.findings import StoreWanted, minute, renewed_from
-from strongbox.roles.tls.keys import KeyType, spki_sha256
-from strongbox.roles.tls.leaf import LeafSpec
+from strongbox.roles.tls.pki import external_ca, external_signer, keystores
+from strongbox.roles.tls.pki.external_ca import External
+from strongbox.roles.tls.pki.external_signer import SignerAwayError, SignerError
+from strongbox.roles.tls.pki.keys import KeyType, spki_sha256
+from strongbox.roles.tls.pki.profiles import LeafSpec
 from strongbox.roles.tls.plan import Decision, decide, judged
-from strongbox.roles.tls.signer import SignerAwayError, SignerError
+from strongbox.roles.tls.store_diff import StoreWanted, minute, renewed_from
 
 _SIGNING = RLock()
 
@@ -59,7 +59,9 @@ def have_signed(
         # One host at a time: some signers lock a folder.
         with _SIGNING:
             days = certificates.settings.external_days
-            sign = once(f"signer for {days} days", lambda: signer.of(signer_settings, days))
+            sign = once(
+                f"signer for {days} days", lambda: external_signer.of(signer_settings, days)
+            )
             if outages := once("signer away", list[SignerAwayError]):
                 raise outages[0]
             try:
@@ -75,7 +77,7 @@ def have_signed(
                 f"the signer's response is not used, as {problem or cause}. The signer is set "
                 "in tls_external_signer; see `strongbox help external-ca` for what it must return"
             )
-        exchange = external.write_answer(exchange, chain)
+        exchange = external_ca.write_answer(exchange, chain)
         if note := shorter_lifetime(chain[0], desired):
             host.log(f"{base}: {note}")
         return decide(observed, replace(desired, external=exchange), signed_at)
@@ -109,7 +111,7 @@ def ask(base: str, spec: LeafSpec, outside: External, make_key: bool) -> Command
     operator's machine.
     """
     if make_key:
-        path = stores.new_key(base)
+        path = keystores.new_key(base)
         key, new = QuoteString(path), QuoteString(f"{path}.strongbox-new")
         yield StringCommand(
             "umask 077 && rm -f", new, "&& openssl genpkey -quiet -algorithm",
@@ -119,7 +121,7 @@ def ask(base: str, spec: LeafSpec, outside: External, make_key: bool) -> Command
         yield StringCommand(":")  # the host is unchanged, but a CSR is saved locally
     request = known(host.get_fact(SigningRequest, base=base, spec=spec), f"the CSR for {base}")
     try:
-        external.write_request(outside, request)
+        external_ca.write_request(outside, request)
     except OSError as error:
         raise refuse(
             f"{outside.request_path}: {error.strerror}: the CSR was not saved; check permissions "

@@ -30,8 +30,16 @@ from cryptography import x509
 
 from strongbox.operator_io import atomic_write
 from strongbox.operator_io.text import few
-from strongbox.roles.tls import external, identities, keys, statement, stores, writer_keys
-from strongbox.roles.tls.authority import (
+from strongbox.roles.tls.key_services.service import KeyMissingError, service_of
+from strongbox.roles.tls.pki import (
+    external_ca,
+    issued_certificates,
+    keys,
+    keystores,
+    signed_statement,
+    writer_keys,
+)
+from strongbox.roles.tls.pki.authority import (
     Authorities,
     Authority,
     AuthorityError,
@@ -40,11 +48,10 @@ from strongbox.roles.tls.authority import (
     Stage,
     key_label,
 )
-from strongbox.roles.tls.identities import Identity
-from strongbox.roles.tls.key_services.service import KeyMissingError, service_of
-from strongbox.roles.tls.keys import PrivateKey
-from strongbox.roles.tls.leaf import AuthorityName
-from strongbox.roles.tls.statement import Statement
+from strongbox.roles.tls.pki.issued_certificates import Identity
+from strongbox.roles.tls.pki.keys import PrivateKey
+from strongbox.roles.tls.pki.profiles import AuthorityName
+from strongbox.roles.tls.pki.signed_statement import Statement
 
 SIGN = "strongbox ca sign -i INVENTORY"
 _RESTORE = "find out who changed the CA directory, and restore it from Git or a backup"
@@ -77,7 +84,7 @@ def _lost_entry(item: Authority) -> str:
 def generation_entries(item: Authority) -> dict[str, str]:
     """Return the manifest entries for one CA generation, each with its description."""
     digest = keys.spki_sha256(item.certificate)
-    described = f"{item.path.name} (sha256 {stores.fingerprint(item.certificate)})"
+    described = f"{item.path.name} (sha256 {keystores.fingerprint(item.certificate)})"
     entries = {f"generation g{item.generation} {digest}": described}
     if key_reference := item.reference:
         entries[f"key g{item.generation} {key_reference.kind} {key_reference.name}"] = (
@@ -92,7 +99,7 @@ def writer_entry(writer: str, key: str) -> dict[str, str]:
     """Return the manifest entry for a message writer's public key, given as
     `writer_keys.as_text`.
     """
-    path = writer_keys.path_of(Path(identities.FOLDER), writer)
+    path = writer_keys.path_of(Path(issued_certificates.FOLDER), writer)
     return {f"writer {writer} {key}": f"the key ending in {key[-14:]} in {path}"}
 
 
@@ -152,11 +159,11 @@ class Manifest:
         return [issuing, successor] if successor else [issuing]
 
     @cached_property
-    def roots(self) -> external.Chain:
+    def roots(self) -> external_ca.Chain:
         """The external roots that this CA's bundles trust."""
         if self.name is not AuthorityName.CLIENTS:
             return ()
-        return external.roots(self.authorities.folder, self.now)
+        return external_ca.roots(self.authorities.folder, self.now)
 
     @cached_property
     def foreign_keys(self) -> dict[str, str]:
@@ -165,12 +172,12 @@ class Manifest:
         """
         entries = {}
         for root in self.roots:
-            digest = stores.fingerprint(root)
+            digest = keystores.fingerprint(root)
             entries[f"root {digest}"] = (
                 f"the root {root.subject.rfc4514_string()!r} (sha256 {digest}) in "
-                f"{external.FOLDER}/{external.ROOTS}"
+                f"{external_ca.FOLDER}/{external_ca.ROOTS}"
             )
-        issued = self.authorities.folder / identities.FOLDER
+        issued = self.authorities.folder / issued_certificates.FOLDER
         for writer in writer_keys.writers(issued) if self.name is AuthorityName.CLIENTS else ():
             for key in writer_keys.load(issued, writer):
                 entries |= writer_entry(writer, writer_keys.as_text(key))
@@ -194,7 +201,7 @@ class Manifest:
         """Return the manifest entries for the bundle output folders named by the records in
         ``issued/``.
         """
-        records = identities.load(self.authorities.folder)
+        records = issued_certificates.load(self.authorities.folder)
         issued = [identity for identity in records if identity.authority is self.name]
         return dict(
             pair
@@ -299,7 +306,9 @@ def read(authorities: Authorities, name: AuthorityName, now: datetime.datetime) 
 
 def _records_loss(path: Path) -> bool:
     try:
-        return any(entry.startswith(_LOST) for entry in statement.parse(path.read_bytes()).entries)
+        return any(
+            entry.startswith(_LOST) for entry in signed_statement.parse(path.read_bytes()).entries
+        )
     except (OSError, ValueError):
         return False
 
@@ -308,7 +317,7 @@ def _read(
     path: Path, authorities: Authorities, name: AuthorityName, now: datetime.datetime
 ) -> Manifest:
     try:
-        signed = statement.parse(path.read_bytes())
+        signed = signed_statement.parse(path.read_bytes())
     except FileNotFoundError:
         return Manifest(authorities, name, now, None)
     except OSError as error:

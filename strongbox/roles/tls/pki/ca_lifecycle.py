@@ -18,8 +18,9 @@ from cryptography.hazmat.primitives.serialization import Encoding
 
 from strongbox.operator_io import atomic_write
 from strongbox.operator_io.confirmation import before_change
-from strongbox.roles.tls import keys, manifest
-from strongbox.roles.tls.authority import (
+from strongbox.roles.tls.key_services import creation, reference
+from strongbox.roles.tls.pki import keys, manifest
+from strongbox.roles.tls.pki.authority import (
     AlreadyThere,
     Authorities,
     Authority,
@@ -35,16 +36,15 @@ from strongbox.roles.tls.authority import (
     open_key,
     open_labelled,
 )
-from strongbox.roles.tls.key_services import creation, reference
-from strongbox.roles.tls.keys import KeyType, PrivateKey
-from strongbox.roles.tls.leaf import (
+from strongbox.roles.tls.pki.keys import KeyType, PrivateKey
+from strongbox.roles.tls.pki.passphrase import Passphrase, require_strong
+from strongbox.roles.tls.pki.profiles import (
     CLOCK_SKEW,
     AuthorityName,
     authority_subject,
     certificate,
     key_usage,
 )
-from strongbox.roles.tls.passphrase import Passphrase, require_strong
 
 
 def create(

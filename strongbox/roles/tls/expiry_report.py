@@ -10,12 +10,12 @@ from enum import StrEnum
 from cryptography import x509
 
 from strongbox.engine.listener import Listener
-from strongbox.roles.tls.authority import Authorities, Stage
 from strongbox.roles.tls.facts import Served, differences
-from strongbox.roles.tls.findings import StoreObservation, renewed_from, signed_by
-from strongbox.roles.tls.identities import Identity
-from strongbox.roles.tls.leaf import common_name
+from strongbox.roles.tls.pki.authority import Authorities, Stage
+from strongbox.roles.tls.pki.issued_certificates import Identity
+from strongbox.roles.tls.pki.profiles import common_name
 from strongbox.roles.tls.settings import TlsSettings
+from strongbox.roles.tls.store_diff import StoreObservation, renewed_from, signed_by
 
 SITE = "pyinfra INVENTORY deploys/site.py"
 RENEW = "pyinfra INVENTORY deploys/rotate_certs.py"

@@ -7,11 +7,11 @@ from collections.abc import Mapping
 
 from cryptography import x509
 
-from strongbox.roles.tls import manifest
-from strongbox.roles.tls.authority import Authorities, Authority, Keyring
 from strongbox.roles.tls.certificates import HostCertificates
-from strongbox.roles.tls.findings import StoreObservation, signed_by
-from strongbox.roles.tls.manifest import Manifest, ManifestError
+from strongbox.roles.tls.pki import manifest
+from strongbox.roles.tls.pki.authority import Authorities, Authority, Keyring
+from strongbox.roles.tls.pki.manifest import Manifest, ManifestError
+from strongbox.roles.tls.store_diff import StoreObservation, signed_by
 
 Seen = Mapping[str, StoreObservation]
 

@@ -6,8 +6,6 @@ from collections.abc import Iterator, Sequence
 
 from strongbox.compliance.checks import Check, CouldNotLook, Judgement, Observed
 from strongbox.operator_io.errors import OperatorError
-from strongbox.roles.tls import authority
-from strongbox.roles.tls.authority import Authority, Stage
 from strongbox.roles.tls.key_services.reference import KeyReference
 from strongbox.roles.tls.key_services.service import (
     KeyInfo,
@@ -18,6 +16,8 @@ from strongbox.roles.tls.key_services.service import (
     tested_key,
 )
 from strongbox.roles.tls.key_services.settings import connect
+from strongbox.roles.tls.pki import authority
+from strongbox.roles.tls.pki.authority import Authority, Stage
 from strongbox.roles.tls.settings import TlsSettings
 
 CA_KEYS = Check(

@@ -26,8 +26,8 @@ from cryptography.hazmat.primitives.serialization import (
 
 from strongbox.operator_io.certificate_files import CertificateFileError, read_certificates
 from strongbox.operator_io.text import decode
-from strongbox.roles.tls.keys import to_pem
-from strongbox.roles.tls.leaf import Leaf, common_name
+from strongbox.roles.tls.pki.keys import to_pem
+from strongbox.roles.tls.pki.profiles import Leaf, common_name
 
 ALIAS = "strongbox"
 # Few rounds suffice, as passwords have 192 random bits, and Java reads a store again at each

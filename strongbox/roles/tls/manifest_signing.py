@@ -15,12 +15,12 @@ from pyinfra.api.operation import operation
 from strongbox.engine.operations import Commands, changing, in_run, once, write_command
 from strongbox.engine.plan import ManagedFile
 from strongbox.operator_io.errors import OperatorError
-from strongbox.roles.tls import authority, manifest, passphrase
 from strongbox.roles.tls.certificates import HostCertificates
 from strongbox.roles.tls.host.stores import CA_SIGNED
-from strongbox.roles.tls.manifest import Manifest
 from strongbox.roles.tls.operations import MODE, keyring
-from strongbox.roles.tls.reading import found, now
+from strongbox.roles.tls.pki import authority, manifest, passphrase
+from strongbox.roles.tls.pki.manifest import Manifest
+from strongbox.roles.tls.store_state import found, now
 
 _RECORD = b"The CA directory of this cluster is signed. strongbox refuses an unsigned one.\n"
 

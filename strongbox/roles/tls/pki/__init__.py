@@ -1,0 +1,1 @@
+"""The certificate authorities on the operator's machine: keys, issuance and the CA directory."""
