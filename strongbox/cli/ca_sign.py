@@ -5,7 +5,7 @@ from __future__ import annotations
 import click
 
 from strongbox.cli.command import OneLine, declared, inventory_option
-from strongbox.roles.tls.client_bundle import Issuer
+from strongbox.roles.clients.client_bundle import Issuer
 from strongbox.roles.tls.pki import manifest
 from strongbox.roles.tls.pki.manifest import Manifest, ManifestError
 from strongbox.roles.tls.pki.profiles import AuthorityName

@@ -14,10 +14,10 @@ import click
 from strongbox.cli.command import OneLine, declared, inventory_option
 from strongbox.cli.messages import to_do, warn_if_unsigned
 from strongbox.declared.cluster import Cluster
+from strongbox.roles.clients import client_bundle
+from strongbox.roles.clients.client_bundle import Client, Issuer, Login
+from strongbox.roles.clients.oauth_config import Bearer
 from strongbox.roles.kafka.scram_passwords import MECHANISMS, password
-from strongbox.roles.tls import client_bundle
-from strongbox.roles.tls.bearer import Bearer
-from strongbox.roles.tls.client_bundle import Client, Issuer, Login
 from strongbox.roles.tls.pki import issued_certificates
 from strongbox.roles.tls.pki.authority import can_open_keys
 from strongbox.roles.tls.pki.issued_certificates import Identity, IdentityError, Told

@@ -18,11 +18,11 @@ import click
 from strongbox.cli.command import OneLine, declared, inventory_option
 from strongbox.declared.cluster import Cluster
 from strongbox.operator_io.secret_source import SecretError
+from strongbox.roles.clients import client_bundle
+from strongbox.roles.clients.client_bundle import MESSAGES, Issuer
 from strongbox.roles.custody.kms_policy import LIMIT, in_account_of, printed
 from strongbox.roles.messages.policy import kms, vault
 from strongbox.roles.messages.settings import MessagesSettings, key_name
-from strongbox.roles.tls import client_bundle
-from strongbox.roles.tls.client_bundle import MESSAGES, Issuer
 from strongbox.roles.tls.pki import issued_certificates, manifest
 from strongbox.roles.tls.pki.issued_certificates import Told
 from strongbox.roles.tls.pki.manifest import Manifest

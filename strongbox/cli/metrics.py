@@ -13,9 +13,9 @@ import click
 
 from strongbox.cli.command import OneLine, declared, inventory_option
 from strongbox.operator_io import atomic_write
+from strongbox.roles.clients import client_bundle
+from strongbox.roles.clients.client_bundle import Issuer
 from strongbox.roles.metrics import monitoring_config
-from strongbox.roles.tls import client_bundle
-from strongbox.roles.tls.client_bundle import Issuer
 from strongbox.roles.tls.pki import issued_certificates, manifest
 from strongbox.roles.tls.pki.issued_certificates import Told
 from strongbox.roles.tls.pki.profiles import EXPORTER_NAME

@@ -26,10 +26,10 @@ from strongbox.declared.cluster import Cluster
 from strongbox.operator_io import atomic_write
 from strongbox.operator_io.text import few
 from strongbox.roles.access.settings import Application
+from strongbox.roles.clients import client_bundle
+from strongbox.roles.clients.client_bundle import Bundle, Client, Issuer
 from strongbox.roles.connectors.mirrors import CONSUMER, COPIES, PRODUCER, TASKS
 from strongbox.roles.connectors.settings import names_of_mirror
-from strongbox.roles.tls import client_bundle
-from strongbox.roles.tls.client_bundle import Bundle, Client, Issuer
 from strongbox.site import name_problem, servers
 
 _NAME, _FILE = "mirror", "mirror.properties"

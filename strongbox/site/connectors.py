@@ -12,6 +12,7 @@ from typing import Any
 from strongbox.declared.cluster import Cluster, Node
 from strongbox.engine.settings import SettingsError
 from strongbox.operator_io.text import decode
+from strongbox.roles.clients.client_bundle import SIGNING_KEY, Issuer
 from strongbox.roles.connect.files import USER, Worker
 from strongbox.roles.connectors import mirrors
 from strongbox.roles.connectors.files import Workers
@@ -23,7 +24,6 @@ from strongbox.roles.connectors.role import ConnectorsHost
 from strongbox.roles.connectors.settings import names_of_mirror
 from strongbox.roles.messages import signing_keys
 from strongbox.roles.tls.certificates import HostCertificates
-from strongbox.roles.tls.client_bundle import SIGNING_KEY, Issuer
 from strongbox.roles.tls.deploy import open_signing_keys, proven_manifest
 from strongbox.roles.tls.operations import keyring
 from strongbox.roles.tls.pki import issued_certificates

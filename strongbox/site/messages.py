@@ -11,10 +11,8 @@ from pathlib import Path
 from strongbox.compliance import cryptoperiods
 from strongbox.declared.cluster import Cluster
 from strongbox.operator_io.text import decode
-from strongbox.roles.messages import files, signing_keys
-from strongbox.roles.messages.files import KEY_FILE
-from strongbox.roles.tls import client_bundle
-from strongbox.roles.tls.client_bundle import (
+from strongbox.roles.clients import client_bundle
+from strongbox.roles.clients.client_bundle import (
     JAVA,
     JAVA_MESSAGES,
     MESSAGES,
@@ -26,6 +24,8 @@ from strongbox.roles.tls.client_bundle import (
     java_properties,
     uncompressed,
 )
+from strongbox.roles.messages import files, signing_keys
+from strongbox.roles.messages.files import KEY_FILE
 from strongbox.roles.tls.pki import issued_certificates, manifest
 from strongbox.roles.tls.pki.manifest import Manifest
 from strongbox.roles.tls.pki.profiles import AuthorityName

@@ -13,6 +13,8 @@ from strongbox.declared.cluster import Cluster, Node
 from strongbox.engine.settings import SettingsError
 from strongbox.roles.adoption.plan import Phase as Adoption
 from strongbox.roles.audit import files as audit_files
+from strongbox.roles.clients.client_bundle import LZ4
+from strongbox.roles.clients.oauth_config import Bearer
 from strongbox.roles.connect.files import PRINCIPAL
 from strongbox.roles.connectors.settings import Connector
 from strongbox.roles.controller.settings import ControllerSettings
@@ -38,8 +40,6 @@ from strongbox.roles.metrics.files import exporter
 from strongbox.roles.metrics.files import folders as metrics_folders
 from strongbox.roles.redaction.files import Redactor
 from strongbox.roles.redaction.rules import Rule, RuleError, load
-from strongbox.roles.tls.bearer import Bearer
-from strongbox.roles.tls.client_bundle import LZ4
 from strongbox.roles.tls.pki import external_ca, issued_certificates, keystores
 from strongbox.roles.tls.pki.external_ca import ExternalError
 from strongbox.roles.tls.pki.issued_certificates import IdentityError

@@ -21,7 +21,7 @@ from lab.state import GATEWAY
 from strongbox.protocol import kafka_api
 from strongbox.protocol.connection import context, conversation
 from strongbox.protocol.kafka_api import FrameError
-from strongbox.roles.tls.tokens import log_in_with
+from strongbox.roles.clients.standalone.oauth import log_in_with
 from tests import signing_ca
 from tests.examples import takes_long
 from tests.lab.clients import exchange

@@ -61,6 +61,7 @@ from strongbox.roles.access.plan import Topic, Wanted, denials
 from strongbox.roles.audit.host import search
 from strongbox.roles.audit.host.chain import check_export
 from strongbox.roles.audit.host.events import parse_event
+from strongbox.roles.clients import client_bundle
 from strongbox.roles.controller.files import CONFIG, STORE, ControllerHost
 from strongbox.roles.controller.settings import ControllerSettings
 from strongbox.roles.evidence.host import collect_state, port_scan
@@ -73,7 +74,6 @@ from strongbox.roles.metrics import monitoring_config
 from strongbox.roles.redaction.files import Redactor
 from strongbox.roles.redaction.rules import load, marked
 from strongbox.roles.redaction.settings import RedactionSettings
-from strongbox.roles.tls import client_bundle
 from strongbox.roles.tls.pki import keys, profiles
 from strongbox.roles.tls.pki.keys import KeyType
 from strongbox.roles.tls.pki.keystores import (

@@ -7,8 +7,8 @@ from collections.abc import Iterator
 import pytest
 
 from lab.dist.__main__ import KAFKA_4
-from strongbox.roles.tls.application_proof import list_lines
-from strongbox.roles.tls.tokens import claims_of
+from strongbox.roles.clients.application_tokens import list_lines
+from strongbox.roles.clients.standalone.oauth import claims_of
 from tests.examples import takes_long
 from tests.machine.keycloak import Keycloak
 from tests.machine.software import jars

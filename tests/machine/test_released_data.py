@@ -11,10 +11,10 @@ from pathlib import Path
 
 import pytest
 
+from strongbox.roles.clients import client_bundle
 from strongbox.roles.custody.key_backups import Records
 from strongbox.roles.custody.protocol import KeyContext
 from strongbox.roles.custody.settings import CustodySettings
-from strongbox.roles.tls import client_bundle
 from strongbox.roles.tls.pki import authority, issued_certificates, keystores, passphrase
 from strongbox.roles.tls.pki.authority import Keyring
 from strongbox.roles.tls.pki.passphrase import PassphraseSource

@@ -27,12 +27,12 @@ from strongbox.engine.settings import CommonSettings
 from strongbox.protocol import kafka_api
 from strongbox.protocol.connection import context, conversation
 from strongbox.protocol.kafka_api import FrameError
+from strongbox.roles.clients import client_bundle
+from strongbox.roles.clients.standalone.oauth import log_in_with
 from strongbox.roles.kafka.files import properties
 from strongbox.roles.kafka.layout import BrokerHost, Layout, Stores
 from strongbox.roles.kafka.releases import Release
-from strongbox.roles.tls import client_bundle
 from strongbox.roles.tls.pki import profiles
-from strongbox.roles.tls.tokens import log_in_with
 from strongbox.site import bearer
 from tests.examples import takes_long
 from tests.machine.conftest import free_ports

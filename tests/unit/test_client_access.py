@@ -10,7 +10,7 @@ import pytest
 from lab.load import read_properties
 from strongbox.cli import command
 from strongbox.engine.listener import LOGIN
-from strongbox.roles.tls.client_settings import settings_in
+from strongbox.roles.clients.standalone.client_properties import settings_in
 from strongbox.roles.tls.pki import issued_certificates, keystores
 from strongbox.site import evidence, kafka, user_problems
 from tests import signing_ca

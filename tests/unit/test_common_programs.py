@@ -13,11 +13,11 @@ import vermin
 import strongbox
 from strongbox.engine.bundler import program
 from strongbox.roles.access.host import reconcile
+from strongbox.roles.clients.standalone import check_connection
 from strongbox.roles.custody.backend import modules
 from strongbox.roles.evidence import host
 from strongbox.roles.kafka.host import partition_state, scram_users
 from strongbox.roles.moves.host import relay
-from strongbox.roles.tls import check_client
 from strongbox.roles.volumes.boot import key_service, try_identity
 from strongbox.roles.volumes.boot.files import PIN_MODULES
 from strongbox.services.host import quorum_admin, zookeeper_admin
@@ -37,7 +37,7 @@ MOST_BYTES = 128 * 1024  # of one argument, on Linux
 
 @pytest.mark.parametrize(
     "path",
-    [*PROGRAMS, Path(check_client.__file__), Path(try_identity.__file__)],
+    [*PROGRAMS, Path(check_connection.__file__), Path(try_identity.__file__)],
     ids=lambda path: path.stem,
 )
 def test_no_two_modules_mean_different_things_by_a_name(path):
@@ -75,7 +75,7 @@ ROLES = Path(strongbox.__file__).parent / "roles"
 SENT = [
     *(path for path in ROLES.rglob("host/*.py") if path.name != "__init__.py"),
     *PROGRAMS,
-    *(Path(module.__file__) for module in (relay, check_client, try_identity, key_service)),
+    *(Path(module.__file__) for module in (relay, check_connection, try_identity, key_service)),
 ]
 
 

@@ -14,10 +14,10 @@ import pytest
 from strongbox.engine.plan import ManagedFile
 from strongbox.engine.settings import SettingsError
 from strongbox.protocol import tls_hello
+from strongbox.roles.clients.standalone.check_key_exchange import is_hybrid_only
 from strongbox.roles.evidence import evaluate, wire_checks
 from strongbox.roles.evidence.host import port_scan
 from strongbox.roles.evidence.model import Looked, Outcome
-from strongbox.roles.tls.check_key_exchange import is_hybrid_only
 from strongbox.services.host import key_exchange as on_host
 from strongbox.services.host.key_exchange import Clients, Process
 from strongbox.services.key_exchange_plan import Peer, problems

@@ -16,9 +16,9 @@ from dataclasses import replace
 import pytest
 
 from strongbox.protocol.kafka_api import Metadata
+from strongbox.roles.clients.client_bundle import LIBRDKAFKA, Client, Issuer, create
+from strongbox.roles.clients.standalone.check_connection import Problem, identity
 from strongbox.roles.kafka.layout import Stores
-from strongbox.roles.tls.check_client import Problem, identity
-from strongbox.roles.tls.client_bundle import LIBRDKAFKA, Client, Issuer, create
 from strongbox.roles.tls.pki import profiles
 from strongbox.roles.tls.pki.keys import KeyType, generate
 from strongbox.roles.tls.pki.keystores import StoreType, paths, pem_keystore, pem_truststore

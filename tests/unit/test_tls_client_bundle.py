@@ -18,8 +18,8 @@ import pytest
 from cryptography import x509
 
 from strongbox.operator_io.secret_source import Secret
-from strongbox.roles.tls import client_bundle
-from strongbox.roles.tls.client_bundle import (
+from strongbox.roles.clients import client_bundle
+from strongbox.roles.clients.client_bundle import (
     LIBRDKAFKA,
     Bundle,
     BundleError,
@@ -28,7 +28,7 @@ from strongbox.roles.tls.client_bundle import (
     Login,
     create,
 )
-from strongbox.roles.tls.client_settings import of_java
+from strongbox.roles.clients.standalone.client_properties import of_java
 from strongbox.roles.tls.pki import issued_certificates, keystores, profiles
 from strongbox.roles.tls.pki.authority import AuthorityError
 from strongbox.roles.tls.pki.keystores import StoreType

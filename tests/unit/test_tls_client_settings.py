@@ -7,7 +7,12 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from strongbox.roles.tls.client_settings import of_jaas, of_java, settings_in, words_of_jaas
+from strongbox.roles.clients.standalone.client_properties import (
+    of_jaas,
+    of_java,
+    settings_in,
+    words_of_jaas,
+)
 from tests.examples import examples
 from tests.speed import JAVA
 from tests.unit.test_tls_stores import DATA, java_compiles

@@ -15,7 +15,8 @@ from cryptography.x509.oid import ExtendedKeyUsageOID, NameOID
 from hypothesis import given
 from hypothesis import strategies as st
 
-from strongbox.roles.tls import client_bundle, store_state
+from strongbox.roles.clients import client_bundle
+from strongbox.roles.tls import store_state
 from strongbox.roles.tls.certificates import HostCertificates, Store
 from strongbox.roles.tls.pki import external_ca, issued_certificates, keys, keystores, profiles
 from strongbox.roles.tls.pki.external_ca import External, ExternalError

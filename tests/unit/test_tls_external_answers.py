@@ -10,8 +10,8 @@ import pytest
 from cryptography import x509
 from cryptography.hazmat.primitives.serialization import Encoding
 
+from strongbox.roles.clients.standalone.check_connection import Problem, pem_in
 from strongbox.roles.custody import backend
-from strongbox.roles.tls.check_client import Problem, pem_in
 from strongbox.roles.tls.pki import keystores
 from strongbox.roles.tls.pki.external_ca import External, ExternalError
 from strongbox.roles.tls.plan import decide

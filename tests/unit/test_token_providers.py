@@ -10,10 +10,11 @@ from cryptography import x509
 from lab.load import read_properties
 from strongbox.engine.settings import SettingsError
 from strongbox.operator_io.secret_source import Secret
-from strongbox.roles.tls import client_bundle, discovery, tokens
-from strongbox.roles.tls.client_bundle import Client, Issuer, Login, create
-from strongbox.roles.tls.token_claims import SUBJECT_CLAIM, user_claims
-from strongbox.roles.tls.tokens import Problem
+from strongbox.roles.clients import client_bundle, oidc_discovery
+from strongbox.roles.clients.client_bundle import Client, Issuer, Login, create
+from strongbox.roles.clients.standalone import oauth
+from strongbox.roles.clients.standalone.oauth import Problem
+from strongbox.roles.clients.standalone.token_claims import SUBJECT_CLAIM, user_claims
 from strongbox.site import bearer
 from tests import signing_ca
 from tests.provider_shapes import CLIENT, SHAPES
@@ -175,7 +176,7 @@ def serve_with(provider, ca, name="localhost"):
     provider._identity.write_bytes(identity)
     provider.authorities.write_bytes(signing_ca.pem(ca.certificate))
     provider.start()
-    return lambda: tokens.ask_provider(f"{provider.issuer}/keys", str(provider.authorities))
+    return lambda: oauth.ask_provider(f"{provider.issuer}/keys", str(provider.authorities))
 
 
 def test_the_provider_is_trusted_alike_on_every_python(provider, monkeypatch):
@@ -273,7 +274,9 @@ def test_the_issuer_of_ad_fs_is_never_fetched(cluster, provider, tmp_path, monke
 
 def test_other_providers_get_only_the_declared_scopes(cluster, provider, tmp_path):
     document = {"token_endpoint": "https://bank.auth.example/oauth2/token"}
-    request = discovery.login_request(document, "https://idp.example/pool", "kafka", "a openid")
+    request = oidc_discovery.login_request(
+        document, "https://idp.example/pool", "kafka", "a openid"
+    )
     assert request == {"scope": "openid a"}
     scopes = {"scope": "kafka", "person_scope": "email offline_access", "person_client": "shell"}
     listener = staff(provider=provider.declared(**scopes))

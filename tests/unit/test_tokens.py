@@ -12,11 +12,11 @@ from urllib.request import HTTPRedirectHandler
 
 import pytest
 
-from strongbox.roles.tls import tokens
-from strongbox.roles.tls.bearer import Bearer
-from strongbox.roles.tls.client_bundle import Client, Issuer, create
-from strongbox.roles.tls.log_in import Login
-from strongbox.roles.tls.tokens import Problem, claims_of
+from strongbox.roles.clients.client_bundle import Client, Issuer, create
+from strongbox.roles.clients.oauth_config import Bearer
+from strongbox.roles.clients.standalone import oauth
+from strongbox.roles.clients.standalone.oauth import Problem, claims_of
+from strongbox.roles.clients.standalone.oidc_login import Login
 from tests.provider import Provider
 from tests.speed import HANGS_S, nobody
 from tests.unit.test_tls_check_client import NOW, change, check
@@ -74,8 +74,8 @@ def test_a_secret_goes_to_nobody_whom_the_provider_names(monkeypatch):
         assert not there.has_header("Authorization")
         return io.StringIO("{}")
 
-    monkeypatch.setattr(tokens, "urlopen", sent_on)
-    assert tokens.ask_provider("https://login.example.com/token", "", {"a": "b"}, "id:secret") == {}
+    monkeypatch.setattr(oauth, "urlopen", sent_on)
+    assert oauth.ask_provider("https://login.example.com/token", "", {"a": "b"}, "id:secret") == {}
 
 
 CAUSES = {

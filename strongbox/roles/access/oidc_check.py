@@ -9,7 +9,7 @@ from strongbox.engine.fact_cache import question, recall
 from strongbox.engine.host.commands import lines
 from strongbox.engine.host_role import Part
 from strongbox.engine.probes import Untold
-from strongbox.roles.tls.application_proof import Proof, list_lines
+from strongbox.roles.clients.application_tokens import Proof, list_lines
 
 APPLICATIONS = Check(
     "oidc.applications",

@@ -7,12 +7,12 @@ from pathlib import Path
 from typing import Any
 
 from strongbox.engine.plan import ManagedDirectory, ManagedFile
+from strongbox.roles.clients.application_tokens import list_lines
 from strongbox.roles.kafka import external_principals
 from strongbox.roles.kafka.layout import CLI, BrokerHost, directories
 from strongbox.roles.kafka.oidc import MECHANISM
 from strongbox.roles.kafka.scram_passwords import MECHANISMS
 from strongbox.roles.kafka.settings import Entrance
-from strongbox.roles.tls.application_proof import list_lines
 from strongbox.services.java_service import Rendered, store_type, templates
 from strongbox.services.kafka_node import (
     BROKER_PRINCIPAL,

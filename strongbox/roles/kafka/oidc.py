@@ -11,7 +11,7 @@ from cryptography.hazmat.primitives.serialization import Encoding
 from pydantic import AfterValidator, AliasChoices, Field, model_validator
 
 from strongbox.engine.settings import HOSTNAME, WEAKER, Settings
-from strongbox.roles.tls import application_proof as proofs
+from strongbox.roles.clients import application_tokens
 
 MECHANISM = "OAUTHBEARER"
 _KAFKA = "org.apache.kafka.common.security.oauthbearer"
@@ -116,7 +116,7 @@ class Provider(Settings):
 
     @model_validator(mode="after")
     def _restricts_tokens(self) -> Self:
-        proofs.validate(self.application_proof, self.claim)
+        application_tokens.validate(self.application_proof, self.claim)
         if not (self.audience or self.scope):
             raise ValueError(
                 "without an 'audience', tokens for any other service would be accepted: set "
@@ -129,11 +129,11 @@ class Provider(Settings):
         return hash((self.issuer, self.audience))  # application_proof is not hashable
 
     @property
-    def proof(self) -> proofs.Proof:
+    def proof(self) -> application_tokens.Proof:
         """The claims that mark a token as an application's: as declared, or the
         provider's default.
         """
-        return self.application_proof or proofs.documented(self.issuer, self.claim)
+        return self.application_proof or application_tokens.documented(self.issuer, self.claim)
 
     @property
     def required_scope(self) -> str:

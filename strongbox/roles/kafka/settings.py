@@ -21,12 +21,12 @@ from strongbox.engine.settings import (
     duplicates,
 )
 from strongbox.operator_io.text import few
+from strongbox.roles.clients import application_tokens
 from strongbox.roles.kafka.adopted_cluster import Joined
 from strongbox.roles.kafka.external_principals import Application, Applications
 from strongbox.roles.kafka.oidc import Domains, Provider
 from strongbox.roles.kafka.rack_settings import check_rack, missing_racks
 from strongbox.roles.kafka.scram_passwords import User, check_names
-from strongbox.roles.tls import application_proof
 from strongbox.services import jvm, kafka_configs
 from strongbox.services.java_service import ServiceSettings
 from strongbox.services.kafka_node import ADMIN_PRINCIPAL, BROKER_PRINCIPAL
@@ -588,11 +588,11 @@ class KafkaSettings(ServiceSettings):
     def unproven_applications(self) -> list[str]:
         """A warning for each OIDC listener on which a user may pass as an application."""
         return [
-            application_proof.warning(name, few(sorted(item.applications)))
+            application_tokens.warning(name, few(sorted(item.applications)))
             for name, item in self.listeners.items()
             if item.provider
             and item.applications
-            and not application_proof.is_sufficient(item.provider.proof, item.provider.claim)
+            and not application_tokens.is_sufficient(item.provider.proof, item.provider.claim)
         ]
 
     @property

@@ -10,6 +10,7 @@ from urllib.parse import urlsplit
 from strongbox.compliance.crypto_assets import AES_256_GCM, Algorithm, Key, KeyKind
 from strongbox.compliance.cryptoperiods import DATES_SETTING
 from strongbox.operator_io.text import few
+from strongbox.roles.clients.client_bundle import SIGNING_KEY
 from strongbox.roles.custody.backend import certificates
 from strongbox.roles.custody.inventory_entries import Use, age_key, kms_key, vault_key
 from strongbox.roles.custody.settings import CustodySettings
@@ -17,7 +18,6 @@ from strongbox.roles.custody.vault.client import VaultClient
 from strongbox.roles.custody.vault.settings import token
 from strongbox.roles.messages import signing_keys
 from strongbox.roles.messages.settings import MessagesSettings
-from strongbox.roles.tls.client_bundle import SIGNING_KEY
 
 _TOKEN_FILE = "~/.vault-token"  # noqa: S105
 

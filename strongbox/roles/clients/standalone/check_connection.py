@@ -34,16 +34,17 @@ from typing import TypeVar, cast
 from strongbox.protocol.connection import PARTIAL_CHAIN, ask_over, in_memory
 from strongbox.protocol.kafka_api import HEARTBEAT, FrameError, describe_cluster, metadata
 from strongbox.protocol.scram import REFUSED, log_in_as, log_in_by
-from strongbox.roles.tls.check_key_exchange import check_runtime, is_hybrid_only, python_refused
-from strongbox.roles.tls.client_settings import for_java, of_librdkafka, settings_in
-from strongbox.roles.tls.token_claims import (
-    check_for_client,
-    check_rules,
-    judged,
-    today,
-    user_claims,
+from strongbox.roles.clients.standalone.check_key_exchange import (
+    check_runtime,
+    is_hybrid_only,
+    python_refused,
 )
-from strongbox.roles.tls.tokens import (
+from strongbox.roles.clients.standalone.client_properties import (
+    for_java,
+    of_librdkafka,
+    settings_in,
+)
+from strongbox.roles.clients.standalone.oauth import (
     MECHANISM,
     Problem,
     Refused,
@@ -51,6 +52,13 @@ from strongbox.roles.tls.tokens import (
     claims_of,
     log_in_with,
     wanted_in,
+)
+from strongbox.roles.clients.standalone.token_claims import (
+    check_for_client,
+    check_rules,
+    judged,
+    today,
+    user_claims,
 )
 
 _REACHED_S, _ANSWERED_S, _AT_ONCE = 5, 15, 20

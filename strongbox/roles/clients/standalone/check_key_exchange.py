@@ -10,7 +10,7 @@ import socket
 import ssl
 
 from strongbox.protocol.tls_hello import ALL_GROUPS, CLASSICAL_GROUPS, HYBRID_GROUPS, selected_group
-from strongbox.roles.tls.tokens import Problem
+from strongbox.roles.clients.standalone.oauth import Problem
 from strongbox.services.host.key_exchange import program_offers_hybrid
 
 _HELLO_S = 5

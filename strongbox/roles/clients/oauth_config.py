@@ -15,10 +15,10 @@ from cryptography import x509
 
 from strongbox.engine.bundler import program
 from strongbox.operator_io.secret_source import Secret
-from strongbox.roles.tls.application_proof import Proof, lacks_subject
+from strongbox.roles.clients.application_tokens import Proof, lacks_subject
+from strongbox.roles.clients.standalone.oauth import MECHANISM, NO_AUDIENCE, TOLD
+from strongbox.roles.clients.standalone.token_claims import PROOF_NOTE, SCOPE_NOTE, SUBJECT_CLAIM
 from strongbox.roles.tls.pki import keystores
-from strongbox.roles.tls.token_claims import PROOF_NOTE, SCOPE_NOTE, SUBJECT_CLAIM
-from strongbox.roles.tls.tokens import MECHANISM, NO_AUDIENCE, TOLD
 
 # The bundle's files with the CAs of the provider's TLS certificate, and with the users' login
 # script.
@@ -184,5 +184,5 @@ class Bearer:
         if self.authorities:
             found[PROVIDER] = keystores.pem_truststore(self.authorities)
         if self.person_client:
-            found[LOGIN] = program(Path(__file__).with_name("log_in.py")).encode()
+            found[LOGIN] = program(Path(__file__).parent / "standalone/oidc_login.py").encode()
         return found

@@ -35,10 +35,16 @@ from pathlib import Path
 from typing import Any
 from urllib.parse import parse_qsl, urlencode, urlsplit
 
-from strongbox.roles.tls.client_settings import of_librdkafka
-from strongbox.roles.tls.discovery import discover, login_request, required
-from strongbox.roles.tls.token_claims import check_rules, judged
-from strongbox.roles.tls.tokens import Problem, Refused, ask_provider, claims_of, wanted_in
+from strongbox.roles.clients.oidc_discovery import discover, login_request, required
+from strongbox.roles.clients.standalone.client_properties import of_librdkafka
+from strongbox.roles.clients.standalone.oauth import (
+    Problem,
+    Refused,
+    ask_provider,
+    claims_of,
+    wanted_in,
+)
+from strongbox.roles.clients.standalone.token_claims import check_rules, judged
 
 _AGAIN_S = 5  # the polling interval of the device flow, unless the provider sets one
 

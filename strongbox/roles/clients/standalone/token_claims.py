@@ -11,10 +11,10 @@ import time
 from collections.abc import Mapping
 from typing import Any
 
-from strongbox.roles.tls.tokens import NO_AUDIENCE, Problem
+from strongbox.roles.clients.standalone.oauth import NO_AUDIENCE, Problem
 
 SUBJECT_CLAIM = "sasl.oauthbearer.sub.claim.name"
-# Comments in a bundle's properties, beside `tokens.TOLD`.
+# Comments in a bundle's properties, beside `oauth.TOLD`.
 PROOF_NOTE, SCOPE_NOTE = "# Proof of an application's token: ", "# Required scopes: "
 _SKEW_S = 30  # sasl.oauthbearer.clock.skew.seconds of the brokers
 _ASK_OPERATOR = "ask the cluster's operator"
@@ -53,7 +53,7 @@ def judged(
     """Raise Problem if brokers would reject a token's claims; otherwise return a line saying whose
     it is.
 
-    The arguments after *claims* are those that `tokens.wanted_in` returns.
+    The arguments after *claims* are those that `oauth.wanted_in` returns.
     """
     subject = claims.get(claim)
     if claims.get("iss") != issuer:

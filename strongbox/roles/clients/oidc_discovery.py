@@ -9,7 +9,7 @@ import re
 from collections.abc import Mapping
 from typing import Any
 
-from strongbox.roles.tls.tokens import NO_AUDIENCE, Problem, ask_provider
+from strongbox.roles.clients.standalone.oauth import NO_AUDIENCE, Problem, ask_provider
 
 # Entra ID and AD FS publish their discovery document above this part of the token endpoint.
 _MICROSOFT = re.compile(r"/oauth2(/v2\.0)?/token/?$")

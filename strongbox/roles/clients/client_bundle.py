@@ -25,8 +25,8 @@ from strongbox.operator_io import atomic_write
 from strongbox.operator_io.errors import OperatorError
 from strongbox.operator_io.secret_source import Secret
 from strongbox.operator_io.text import decode
-from strongbox.roles.tls.bearer import LOGIN, PROVIDER, Bearer, quoted
-from strongbox.roles.tls.client_settings import for_java, settings_in
+from strongbox.roles.clients.oauth_config import LOGIN, PROVIDER, Bearer, quoted
+from strongbox.roles.clients.standalone.client_properties import for_java, settings_in
 from strongbox.roles.tls.pki import authority, issued_certificates, manifest, profiles
 from strongbox.roles.tls.pki import keystores as pki_keystores
 from strongbox.roles.tls.pki.authority import Authorities, Authority, Keyring
@@ -439,7 +439,7 @@ def render(
             [f"# librdkafka from {librdkafka_since} (Python, Go, .NET, C): {title}", *notes],
             librdkafka,
         ),
-        CHECK: program(Path(__file__).with_name("check_client.py")).encode(),
+        CHECK: program(Path(__file__).parent / "standalone/check_connection.py").encode(),
     }
     if not oauth:
         return contents

@@ -1,0 +1,1 @@
+"""Client bundles: the certificates, properties and scripts that applications get."""
