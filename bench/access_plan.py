@@ -11,7 +11,7 @@ from pathlib import Path
 
 from bench.declaration import declare
 from bench.figures import options
-from strongbox.declared.cluster import load
+from strongbox.inventory.cluster import load
 from strongbox.roles.access.acl_format import changed
 from strongbox.roles.access.plan import InForce, plan, received
 from strongbox.site.access import wanted

@@ -27,7 +27,7 @@ from bench.hosts import Run
 from bench.own_lab import OwnLab, say
 from lab.network import inside
 from lab.state import PROJECT
-from strongbox.declared.inventory import read_cluster
+from strongbox.inventory.loader import read_cluster
 
 LAB = OwnLab("bench")
 INVENTORY = "inventories/lab.py"

@@ -10,7 +10,7 @@ import time
 from pathlib import Path
 
 from bench.figures import options
-from strongbox.declared.cluster import Declared, load
+from strongbox.inventory.cluster import Declared, load
 from strongbox.site import site
 
 _ZOOKEEPERS = 5

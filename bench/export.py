@@ -13,8 +13,8 @@ from typing import Any
 from cryptography.x509.oid import ExtendedKeyUsageOID
 
 from lab.state import USER, Lab
-from strongbox.declared.cluster import Cluster
 from strongbox.engine.plan import ManagedDirectory, ManagedFile
+from strongbox.inventory.cluster import Cluster
 from strongbox.roles.tls.operations import MODE as STORE_MODE
 from strongbox.roles.tls.pki import keystores
 from strongbox.roles.tls.store_state import wanted_stores

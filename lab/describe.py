@@ -70,8 +70,8 @@ def describe(lab: Lab, drive: HostDriver) -> dict[str, Any]:
 def listeners() -> dict[str, str]:
     """Name -> servers, as declared; none while the declaration is refused."""
     # Takes longer than all that other commands of the lab need.
-    from strongbox.declared.inventory import read_cluster
     from strongbox.engine.settings import SettingsError
+    from strongbox.inventory.loader import read_cluster
     from strongbox.site import servers
 
     try:

@@ -13,7 +13,7 @@ import click
 
 from strongbox.cli.command import OneLine, declared, inventory_option
 from strongbox.cli.messages import to_do, warn_if_unsigned
-from strongbox.declared.cluster import Cluster
+from strongbox.inventory.cluster import Cluster
 from strongbox.roles.clients import client_bundle
 from strongbox.roles.clients.client_bundle import Client, Issuer, Login
 from strongbox.roles.clients.oauth_config import Bearer

@@ -12,9 +12,9 @@ from typing import Any, TypeVar
 import click
 from rich.table import Table
 
-from strongbox.declared.cluster import Cluster
-from strongbox.declared.inventory import read_cluster
 from strongbox.engine.setting_aliases import both_given
+from strongbox.inventory.cluster import Cluster
+from strongbox.inventory.loader import read_cluster
 from strongbox.operator_io.errors import OperatorError
 from strongbox.roles.custody.protocol import CustodyError
 from strongbox.roles.evidence.report import visible

@@ -19,9 +19,9 @@ from strongbox.cli.command import (
     renamed_option,
     table,
 )
-from strongbox.declared.cluster import Cluster
-from strongbox.declared.inventory import read_cluster
 from strongbox.engine.settings import SettingsError
+from strongbox.inventory.cluster import Cluster
+from strongbox.inventory.loader import read_cluster
 from strongbox.roles.custody import age_identity, kms_policy, recovery_key
 from strongbox.roles.custody.key_backups import RecordError, Records
 from strongbox.roles.custody.kms_policy import Principals

@@ -21,8 +21,8 @@ from strongbox.cli.command import (
     table,
 )
 from strongbox.compliance.checks import counted
-from strongbox.declared.cluster import FORMER_KEYS
-from strongbox.declared.inventory import read_cluster
+from strongbox.inventory.cluster import FORMER_KEYS
+from strongbox.inventory.loader import read_cluster
 
 if TYPE_CHECKING:
     from strongbox.roles.evidence.history import History

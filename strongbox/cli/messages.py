@@ -16,7 +16,7 @@ from typing import NoReturn
 import click
 
 from strongbox.cli.command import OneLine, declared, inventory_option
-from strongbox.declared.cluster import Cluster
+from strongbox.inventory.cluster import Cluster
 from strongbox.operator_io.secret_source import SecretError
 from strongbox.roles.clients import client_bundle
 from strongbox.roles.clients.client_bundle import MESSAGES, Issuer

@@ -22,7 +22,7 @@ from strongbox.cli.command import (
     renamed_option,
 )
 from strongbox.cli.messages import run_apart
-from strongbox.declared.cluster import Cluster
+from strongbox.inventory.cluster import Cluster
 from strongbox.operator_io import atomic_write
 from strongbox.operator_io.text import few
 from strongbox.roles.access.settings import Application

@@ -16,9 +16,9 @@ from typing import Annotated, Any, Literal, Union, get_args, get_origin
 
 from pydantic.fields import FieldInfo
 
-from strongbox.declared.cluster import ROLES
 from strongbox.engine.setting_aliases import RenamedValue, names_of
 from strongbox.engine.settings import RoleSettings, Settings
+from strongbox.inventory.cluster import ROLES
 from strongbox.roles.volumes.plan import CONFIRMABLE, Reason
 from strongbox.site.evidence import claims
 

@@ -13,9 +13,9 @@ Examples:
 
 from pyinfra import host
 
-from strongbox.declared.cluster import Cluster, in_phase
 from strongbox.deploys import site
 from strongbox.engine.operations import in_run, once, refuse
+from strongbox.inventory.cluster import Cluster, in_phase
 from strongbox.roles.adoption.plan import Phase, goal
 from strongbox.roles.controller import deploy as controller
 from strongbox.roles.moves.deploy import forget, move, reach

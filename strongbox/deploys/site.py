@@ -10,9 +10,9 @@ Examples:
 
 from pyinfra import host
 
-from strongbox.declared.cluster import Cluster
 from strongbox.engine.fact_cache import expect
 from strongbox.engine.operations import barrier, once
+from strongbox.inventory.cluster import Cluster
 from strongbox.roles.access.deploy import allow, restore_revocations
 from strongbox.roles.common.deploy import install_software, make_folders, prepare_host
 from strongbox.roles.connect import deploy as connect

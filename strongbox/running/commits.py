@@ -8,7 +8,7 @@ import subprocess
 from collections.abc import Iterable, Sequence
 from pathlib import Path
 
-from strongbox.declared.cluster import FORMER_KEYS
+from strongbox.inventory.cluster import FORMER_KEYS
 from strongbox.roles.evidence.history import Commit
 from strongbox.roles.evidence.report import visible
 

@@ -13,8 +13,8 @@ from dataclasses import dataclass
 from tempfile import TemporaryFile
 from typing import NoReturn
 
-from strongbox.declared.inventory import read_cluster
 from strongbox.engine.settings import SettingsError
+from strongbox.inventory.loader import read_cluster
 from strongbox.running.lines import duration
 from strongbox.running.process import end, take_passphrase
 from strongbox.running.terminal import progress

@@ -20,12 +20,12 @@ from pyinfra.api.exceptions import PyinfraError
 from pyinfra.api.state import State
 from pyinfra.context import ctx_config, ctx_state
 
-from strongbox.declared.cluster import Cluster, in_phase
-from strongbox.declared.inventory import ELSEWHERE, read
 from strongbox.engine.operations import Unanswered as Unanswered
 from strongbox.engine.operations import properties_question
 from strongbox.engine.session import tune
 from strongbox.engine.settings import SettingsError
+from strongbox.inventory.cluster import Cluster, in_phase
+from strongbox.inventory.loader import ELSEWHERE, read
 from strongbox.roles.adoption.plan import PROPERTIES
 from strongbox.running import lines
 from strongbox.running.preflight import host_key_problems

@@ -27,12 +27,12 @@ from pyinfra.api.exceptions import PyinfraError
 from pyinfra.connectors.ssh import SSHConnector
 from pyinfra.connectors.sshuserclient import client as ssh_client
 
-from strongbox.declared import python_files
-from strongbox.declared.cluster import Cluster
-from strongbox.declared.inventory import declared_cluster
-from strongbox.declared.services import GROUPS
 from strongbox.engine.session import RunOptions
 from strongbox.engine.settings import SettingsError
+from strongbox.inventory import file_reader
+from strongbox.inventory.cluster import Cluster
+from strongbox.inventory.loader import declared_cluster
+from strongbox.inventory.services import GROUPS
 from strongbox.protocol.run_name import named_run
 from strongbox.running import asked, known_hosts, lines, openssh, output
 from strongbox.running.process import no_core_dumps, take_passphrase
@@ -70,7 +70,7 @@ def install() -> None:
     openssh.install()
     # paramiko's errors reach pyinfra too; without a handler they would also print a traceback.
     logging.getLogger("paramiko").addHandler(logging.NullHandler())
-    python_files.install()
+    file_reader.install()
     # Cache two slow lookups: pyinfra scans every package's files for connectors a dozen times, and
     # resolves its argument types for each operation and fact.
     connectors.entry_points = cache(connectors.entry_points)

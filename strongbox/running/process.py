@@ -10,7 +10,7 @@ import resource
 import sys
 from typing import NoReturn
 
-from strongbox.declared.cluster import Cluster
+from strongbox.inventory.cluster import Cluster
 from strongbox.roles.tls.pki import passphrase
 
 

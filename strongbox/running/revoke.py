@@ -11,8 +11,8 @@ from dataclasses import dataclass
 # that opens connections.
 import pyinfra_cli  # noqa: F401
 
-from strongbox.declared.cluster import Cluster
 from strongbox.engine.operations import run_hidden
+from strongbox.inventory.cluster import Cluster
 from strongbox.operator_io.errors import OperatorError
 from strongbox.protocol.kafka_api import Acl
 from strongbox.roles.access import revocations

@@ -7,10 +7,10 @@ from typing import cast
 
 from pyinfra import inventory, logger, state
 
-from strongbox.declared.cluster import Cluster
-from strongbox.declared.inventory import dropped_properties
 from strongbox.engine import session
 from strongbox.engine.operations import once
+from strongbox.inventory.cluster import Cluster
+from strongbox.inventory.loader import dropped_properties
 from strongbox.site.adoption import as_found as as_joined
 from strongbox.site.migration import as_found, refuse_without_zookeeper
 

@@ -2,9 +2,9 @@
 
 from __future__ import annotations
 
-from strongbox.declared.cluster import Cluster
 from strongbox.engine import fact_cache
 from strongbox.engine.fact_cache import Question
+from strongbox.inventory.cluster import Cluster
 from strongbox.roles.access.host import super_users as probe
 from strongbox.roles.access.host.super_users import SuperUsers
 from strongbox.roles.access.plan import Wanted

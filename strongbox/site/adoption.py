@@ -13,8 +13,8 @@ from typing import Any
 from pyinfra import inventory, logger
 from pyinfra.api.exceptions import OperationError
 
-from strongbox.declared.cluster import Cluster, in_phase
 from strongbox.engine.operations import Unanswered
+from strongbox.inventory.cluster import Cluster, in_phase
 from strongbox.protocol.kafka_api import (
     TOPIC,
     Acl,

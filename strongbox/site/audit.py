@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from strongbox.declared.cluster import Cluster
+from strongbox.inventory.cluster import Cluster
 from strongbox.roles.audit.role import Audit
 from strongbox.site.hosts import site
 

@@ -6,8 +6,8 @@ from collections.abc import Mapping
 from contextlib import suppress
 from dataclasses import replace
 
-from strongbox.declared.cluster import Cluster, Node
 from strongbox.engine.listener import Listener
+from strongbox.inventory.cluster import Cluster, Node
 from strongbox.roles.access import revocations
 from strongbox.roles.access.revocations import RevocationListError
 from strongbox.roles.connect.files import KAFKA, PRINCIPAL, REST, USER, ConnectHost, Layout

@@ -9,8 +9,8 @@ from functools import cache, partial
 from pathlib import Path
 from typing import Any
 
-from strongbox.declared.cluster import Cluster, Node
 from strongbox.engine.settings import SettingsError
+from strongbox.inventory.cluster import Cluster, Node
 from strongbox.operator_io.text import decode
 from strongbox.roles.clients.client_bundle import SIGNING_KEY, Issuer
 from strongbox.roles.connect.files import USER, Worker

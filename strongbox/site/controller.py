@@ -5,8 +5,8 @@ from __future__ import annotations
 from collections.abc import Mapping
 from typing import Any
 
-from strongbox.declared.cluster import Cluster, Node
 from strongbox.engine.listener import Listener
+from strongbox.inventory.cluster import Cluster, Node
 from strongbox.roles.controller.files import STORE, USER, ControllerHost, Layout
 from strongbox.roles.controller.operations import CONTROLLER
 from strongbox.roles.controller.settings import ControllerSettings, decided_by

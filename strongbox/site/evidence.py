@@ -11,10 +11,10 @@ from functools import partial
 from cryptography import x509
 from pyinfra import inventory
 
-from strongbox.declared.cluster import FORMER_KEYS, Cluster, Node
 from strongbox.engine.plan import ManagedFile
 from strongbox.engine.probes import Untold
 from strongbox.engine.settings import RoleSettings, Settings
+from strongbox.inventory.cluster import FORMER_KEYS, Cluster, Node
 from strongbox.roles.evidence import crash_test, evaluate, switched_off_checks
 from strongbox.roles.evidence.crash_test import Crashing
 from strongbox.roles.evidence.model import (

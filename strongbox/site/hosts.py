@@ -11,7 +11,6 @@ from typing import Any, Protocol, TypeVar
 from strongbox.compliance.checks import RoleClaim
 from strongbox.compliance.crypto_assets import Listing, collect
 from strongbox.compliance.cryptoperiods import Cryptoperiods
-from strongbox.declared.cluster import Cluster, Node
 from strongbox.engine.fact_cache import Question
 from strongbox.engine.host_role import Part
 from strongbox.engine.listener import Listener
@@ -22,6 +21,7 @@ from strongbox.engine.operations import (
     refuse_unknown_packages,
 )
 from strongbox.engine.plan import ManagedDirectory, ManagedFile
+from strongbox.inventory.cluster import Cluster, Node
 from strongbox.roles.access.oidc_check import OidcApplications
 from strongbox.roles.access.role import Access
 from strongbox.roles.audit.crypto_assets import SiemAssets
@@ -77,7 +77,7 @@ class Service(Protocol):
     """The interface of the modules that describe a service: zookeeper, controller, kafka, connect.
 
     A new service needs a role with a `Lifecycle`, such a module, an entry in `SERVICES`, and one in
-    `strongbox.declared.services`.
+    `strongbox.inventory.services`.
     """
 
     unit: str  # the name of the systemd unit and of the service's account

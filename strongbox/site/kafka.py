@@ -4,8 +4,8 @@ from __future__ import annotations
 
 from collections.abc import Mapping
 
-from strongbox.declared.cluster import Cluster, Node
 from strongbox.engine.listener import LOGIN, Listener
+from strongbox.inventory.cluster import Cluster, Node
 from strongbox.roles.kafka.layout import USER, BrokerHost, Layout, Stores
 from strongbox.roles.kafka.operations import KAFKA
 from strongbox.roles.kafka.releases import faults

@@ -17,7 +17,6 @@ from pyinfra.api.exceptions import OperationError
 from pyinfra.api.operation import operation
 from pyinfra.context import ctx_host
 
-from strongbox.declared.cluster import Cluster, Node
 from strongbox.engine.fact_cache import Question, ask, question, recall
 from strongbox.engine.host_role import Part
 from strongbox.engine.operations import (
@@ -29,6 +28,7 @@ from strongbox.engine.operations import (
     once,
     refuse,
 )
+from strongbox.inventory.cluster import Cluster, Node
 from strongbox.roles.controller.files import STORE as CONTROLLER
 from strongbox.services import key_exchange_plan
 from strongbox.services.host import key_exchange as on_host

@@ -9,7 +9,7 @@ from collections.abc import Callable, Mapping
 from pathlib import Path
 
 from strongbox.compliance import cryptoperiods
-from strongbox.declared.cluster import Cluster
+from strongbox.inventory.cluster import Cluster
 from strongbox.operator_io.text import decode
 from strongbox.roles.clients import client_bundle
 from strongbox.roles.clients.client_bundle import (

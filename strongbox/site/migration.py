@@ -9,8 +9,8 @@ from typing import TypeVar
 from pyinfra import inventory, logger
 from pyinfra.api.exceptions import OperationError
 
-from strongbox.declared.cluster import Cluster
 from strongbox.engine.operations import known, properties_question
+from strongbox.inventory.cluster import Cluster
 from strongbox.roles.migration import plan
 from strongbox.roles.migration.facts import EnsembleState
 from strongbox.roles.migration.operations import told

@@ -6,7 +6,7 @@ from dataclasses import replace
 
 from pyinfra.api.exceptions import OperationError
 
-from strongbox.declared.cluster import Cluster
+from strongbox.inventory.cluster import Cluster
 from strongbox.roles.migration.plan import Phase
 from strongbox.roles.moves.move_assessment import MIB, Wanted
 

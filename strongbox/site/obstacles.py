@@ -9,8 +9,8 @@ from pyinfra import host, inventory
 from pyinfra.api.exceptions import OperationError
 from pyinfra.context import ctx_host
 
-from strongbox.declared.cluster import Cluster
 from strongbox.engine.operations import in_run, once
+from strongbox.inventory.cluster import Cluster
 from strongbox.roles.volumes.operations import refuse_while_locked
 from strongbox.site import key_exchange
 from strongbox.site.hosts import site

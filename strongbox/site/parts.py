@@ -9,8 +9,8 @@ from functools import cache, lru_cache, partial
 from pathlib import Path
 from typing import Any, Literal
 
-from strongbox.declared.cluster import Cluster, Node
 from strongbox.engine.settings import SettingsError
+from strongbox.inventory.cluster import Cluster, Node
 from strongbox.roles.adoption.plan import Phase as Adoption
 from strongbox.roles.audit import files as audit_files
 from strongbox.roles.clients.client_bundle import LZ4

@@ -6,8 +6,8 @@ from collections.abc import Iterable
 
 from pyinfra import host, inventory, logger
 
-from strongbox.declared.cluster import Cluster
 from strongbox.engine.operations import in_run, once
+from strongbox.inventory.cluster import Cluster
 from strongbox.operator_io.text import few
 from strongbox.roles.access.operations import UsesNoted
 from strongbox.roles.access.usage import Use, of_applications, when

@@ -5,8 +5,8 @@ from __future__ import annotations
 from collections.abc import Mapping
 from functools import lru_cache
 
-from strongbox.declared.cluster import Cluster, Node
 from strongbox.engine.listener import Listener
+from strongbox.inventory.cluster import Cluster, Node
 from strongbox.roles.tls.certificates import Store
 from strongbox.roles.tls.pki import profiles
 from strongbox.roles.zookeeper import files

@@ -19,10 +19,10 @@ from pyinfra.api import arguments, connectors
 
 import strongbox.cli
 import strongbox.running.preflight
-from strongbox.declared.inventory import read_cluster
 from strongbox.deploys import site  # noqa: F401 - what it imports, most deploys do
 from strongbox.engine import bundler
 from strongbox.engine.settings import SettingsError
+from strongbox.inventory.loader import read_cluster
 from strongbox.roles.ebs import aws_client
 from strongbox.roles.kafka import files as kafka
 from strongbox.roles.zookeeper import files as zookeeper

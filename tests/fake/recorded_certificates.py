@@ -9,9 +9,9 @@ from pathlib import Path
 from cryptography import x509
 from cryptography.hazmat.primitives.serialization import Encoding, PublicFormat
 
-from strongbox.declared.cluster import Declared, load
 from strongbox.engine.facts import END
 from strongbox.engine.plan import Kind, PathState
+from strongbox.inventory.cluster import Declared, load
 from strongbox.roles.tls.certificates import HostCertificates
 from strongbox.roles.tls.host.stores import StoresThere, StoreThere
 from strongbox.roles.tls.operations import MODE

@@ -8,7 +8,7 @@ import pytest
 from pyrage import x25519
 
 from strongbox.compliance.cryptoperiods import today
-from strongbox.declared.cluster import load
+from strongbox.inventory.cluster import load
 from strongbox.roles.audit.crypto_assets import SiemAssets
 from strongbox.roles.connectors.host import secret_files
 from strongbox.roles.evidence.model import Outcome

@@ -1,6 +1,6 @@
 """`deploys/rotate_certs.py` by the real pyinfra, on hosts that answer with real certificates."""
 
-from strongbox.declared.cluster import load
+from strongbox.inventory.cluster import load
 from strongbox.site import site
 from tests import signing_ca
 from tests.fake.conftest import ended

@@ -6,8 +6,8 @@ from typing import Any
 
 import pytest
 
-from strongbox.declared.cluster import Cluster, Declared, load
 from strongbox.engine.settings import SettingsError
+from strongbox.inventory.cluster import Cluster, Declared, load
 from strongbox.protocol.kafka_api import OPERATIONS, Acl
 from strongbox.roles.access import acl_format
 from strongbox.roles.access.settings import AccessSettings

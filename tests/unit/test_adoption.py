@@ -12,8 +12,8 @@ from hypothesis import given
 from hypothesis import strategies as st
 from pyinfra.api.exceptions import OperationError
 
-from strongbox.declared.cluster import Cluster, in_phase
 from strongbox.engine.plan import ManagedFile
+from strongbox.inventory.cluster import Cluster, in_phase
 from strongbox.protocol.bootstrap import TRIED
 from strongbox.protocol.kafka_api import (
     OF_TOPIC,

@@ -6,9 +6,9 @@ from click.testing import CliRunner
 
 from strongbox.cli import main
 from strongbox.cli.command import FormerOption, WithFormerOptions
-from strongbox.declared.cluster import FORMER_KEYS, ROLES, Declared, load
 from strongbox.engine.setting_aliases import names_of, respell
 from strongbox.engine.settings import Settings, SettingsError
+from strongbox.inventory.cluster import FORMER_KEYS, ROLES, Declared, load
 from strongbox.roles.evidence.model import setting_of
 from strongbox.site import evidence
 from tests.unit.test_kafka_settings import PROVIDER, staff

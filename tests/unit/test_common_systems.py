@@ -10,8 +10,8 @@ from types import SimpleNamespace
 import pytest
 from pyinfra.api.exceptions import OperationError
 
-from strongbox.declared.cluster import Declared, load
 from strongbox.engine import operations, session
+from strongbox.inventory.cluster import Declared, load
 from strongbox.roles.hardening.facts import kernel_question
 from strongbox.roles.hardening.files import not_restarted
 from strongbox.roles.hardening.operations import protected_memory

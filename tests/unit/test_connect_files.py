@@ -6,8 +6,8 @@ from dataclasses import replace
 
 import pytest
 
-from strongbox.declared.cluster import Declared, load
 from strongbox.engine.settings import CommonSettings, SettingsError
+from strongbox.inventory.cluster import Declared, load
 from strongbox.roles.connect.files import ConnectHost, Worker, started_with, wanted
 from strongbox.roles.connect.plan import gate
 from strongbox.roles.connect.rest_access import OUTDATED, Operators, lift_command, revoke_command

@@ -6,9 +6,9 @@ from dataclasses import replace
 
 import pytest
 
-from strongbox.declared.cluster import Declared, load
 from strongbox.engine.plan import ManagedFile
 from strongbox.engine.settings import CommonSettings
+from strongbox.inventory.cluster import Declared, load
 from strongbox.roles.controller.files import STORE, ControllerHost, Layout, wanted
 from strongbox.roles.controller.settings import ControllerSettings, problems
 from strongbox.roles.kafka.files import properties as broker_properties

@@ -13,7 +13,7 @@ from click.testing import CliRunner
 from moto.server import ThreadedMotoServer
 
 from strongbox.cli import command, main
-from strongbox.declared.cluster import Declared, load
+from strongbox.inventory.cluster import Declared, load
 from strongbox.roles.custody import age_identity, recovery_key
 from strongbox.roles.custody.age import AgeCustody
 from strongbox.roles.custody.age_identity import IdentitySource

@@ -6,7 +6,7 @@ import pytest
 from click.testing import CliRunner
 
 from strongbox.cli import command_reference, main, reference
-from strongbox.declared.cluster import FORMER_KEYS, ROLES
+from strongbox.inventory.cluster import FORMER_KEYS, ROLES
 
 PROJECT = Path(__file__).resolve().parents[2]
 

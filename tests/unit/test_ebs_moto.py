@@ -16,7 +16,7 @@ from hypothesis import strategies as st
 from moto import mock_aws
 
 from strongbox import project
-from strongbox.declared.cluster import Declared, load
+from strongbox.inventory.cluster import Declared, load
 from strongbox.roles.ebs import aws_client, reconcile
 from strongbox.roles.ebs.aws_client import Aws
 from strongbox.roles.ebs.errors import AwsError, DryRunError

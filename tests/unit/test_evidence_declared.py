@@ -4,8 +4,8 @@ from unittest.mock import Mock
 
 import pytest
 
-from strongbox.declared.cluster import ROLES, Declared, _accepted, load
 from strongbox.engine.probes import Untold
+from strongbox.inventory.cluster import ROLES, Declared, _accepted, load
 from strongbox.roles.evidence import broker_checks
 from strongbox.roles.evidence.settings import EvidenceSettings
 from strongbox.roles.volumes.boot.files import MODULES

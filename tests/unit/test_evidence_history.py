@@ -15,7 +15,7 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from strongbox.cli import main
-from strongbox.declared.cluster import FORMER_KEYS
+from strongbox.inventory.cluster import FORMER_KEYS
 from strongbox.roles.evidence.history import History, lasted
 from strongbox.roles.evidence.model import Outcome
 from strongbox.roles.evidence.stored_reports import Kept, KeptAnswer, KeptClaim, filed, latest

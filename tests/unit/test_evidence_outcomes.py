@@ -10,8 +10,8 @@ from itertools import product
 import pytest
 
 from strongbox.compliance.checks import Judgement, Observed, RoleClaim
-from strongbox.declared.cluster import ROLES, Declared, load
 from strongbox.engine import fact_cache
+from strongbox.inventory.cluster import ROLES, Declared, load
 from strongbox.roles.evidence import compliance_controls, crash_test, evaluate, switched_off_checks
 from strongbox.roles.evidence.model import Answer, Check, Looked, Outcome
 from strongbox.roles.evidence.report import Report

@@ -8,7 +8,7 @@ import pytest
 from click.testing import CliRunner
 
 from strongbox.cli import command_reference, main, manual, reference
-from strongbox.declared.cluster import FORMER_KEYS
+from strongbox.inventory.cluster import FORMER_KEYS
 from tests.unit.test_aliases import cluster
 
 PROJECT = Path(__file__).resolve().parents[2]

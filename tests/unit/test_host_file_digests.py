@@ -11,8 +11,8 @@ import tarfile
 import tempfile
 from pathlib import Path
 
-from strongbox.declared.cluster import Declared, load
 from strongbox.engine.plan import ManagedFile
+from strongbox.inventory.cluster import Declared, load
 from strongbox.site import site
 
 RECORDED = Path(__file__).parents[1] / "data/host-file-digests.txt"

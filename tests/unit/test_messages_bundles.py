@@ -12,7 +12,7 @@ from strongbox_messages import load as library_load
 from strongbox_messages.custody import age
 
 from strongbox.cli import command, main
-from strongbox.declared.cluster import Declared
+from strongbox.inventory.cluster import Declared
 
 from .test_custody_cli import Site
 from .tls_support import FastAge

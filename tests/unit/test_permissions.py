@@ -2,8 +2,8 @@
 
 import pytest
 
-from strongbox.declared.cluster import Declared, load
 from strongbox.engine.plan import ManagedFile
+from strongbox.inventory.cluster import Declared, load
 from strongbox.roles.hardening import files as hardening_files
 from strongbox.roles.kafka import files as kafka_files
 from strongbox.roles.volumes import files as volumes_files

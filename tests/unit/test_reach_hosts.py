@@ -5,7 +5,7 @@ from pathlib import Path
 from types import SimpleNamespace
 from unittest.mock import MagicMock
 
-from strongbox.declared.cluster import Declared, load
+from strongbox.inventory.cluster import Declared, load
 from strongbox.roles.custody.settings import CUSTODIANS
 from strongbox.roles.hardening import heap_dumper
 from strongbox.roles.metrics import files as metrics

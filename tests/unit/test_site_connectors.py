@@ -6,8 +6,8 @@ import zipfile
 import pytest
 from pyrage import x25519
 
-from strongbox.declared.cluster import Declared, load
 from strongbox.engine.settings import SettingsError
+from strongbox.inventory.cluster import Declared, load
 from strongbox.roles.access import revocations
 from strongbox.roles.messages import signing_keys
 from strongbox.roles.tls.pki import issued_certificates, profiles

@@ -7,7 +7,7 @@ from types import SimpleNamespace
 
 import pytest
 
-from strongbox.declared.cluster import Declared, load
+from strongbox.inventory.cluster import Declared, load
 from strongbox.roles.migration import plan
 from strongbox.roles.migration.plan import Phase
 from strongbox.roles.tls import role as stores

@@ -4,7 +4,7 @@ from dataclasses import replace
 
 import pytest
 
-from strongbox.declared.cluster import in_phase
+from strongbox.inventory.cluster import in_phase
 from strongbox.roles.adoption.plan import Phase as Adoption
 from strongbox.roles.migration.plan import Phase as Migration
 from strongbox.site import site

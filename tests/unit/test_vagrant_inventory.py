@@ -9,7 +9,7 @@ import pytest
 from lab.state import PROJECT, Lab
 from lab.vagrant import declare as declaration
 from lab.vagrant import plan
-from strongbox.declared.cluster import Declared, load
+from strongbox.inventory.cluster import Declared, load
 from tests.unit.test_vagrant_machines import write
 
 

@@ -9,7 +9,7 @@ from pathlib import Path
 
 import pytest
 
-from strongbox.declared.cluster import Declared, load
+from strongbox.inventory.cluster import Declared, load
 from strongbox.roles.kafka import files as kafka_files
 from strongbox.roles.volumes import scripts
 from strongbox.roles.zookeeper import files as zookeeper_files

@@ -131,7 +131,7 @@ class OpensAtBoot(Part):
         custody = self.here.node.custody.at_boot(
             common.cluster, common.hostname, settings.unlock_imds
         )
-        assert custody is not None  # see `strongbox.declared.cluster`
+        assert custody is not None  # see `strongbox.inventory.cluster`
         return KeyService(
             cluster=common.cluster,
             host=common.hostname,

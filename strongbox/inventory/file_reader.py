@@ -17,8 +17,8 @@ from pyinfra import logger
 from pyinfra.api.exceptions import PyinfraError
 from pyinfra_cli.exceptions import UnexpectedExternalError
 
-from strongbox.declared.cluster import ROLES
-from strongbox.declared.services import GROUPS
+from strongbox.inventory.cluster import ROLES
+from strongbox.inventory.services import GROUPS
 from strongbox.operator_io.text import decode
 
 

@@ -12,10 +12,6 @@ from functools import cached_property
 from pathlib import Path
 from typing import Any, get_type_hints
 
-from strongbox.declared.services import BROKERS as BROKERS  # re-exported for deploys
-from strongbox.declared.services import CONNECT, CONTROLLERS, GROUPS, SERVICES
-from strongbox.declared.services import ZOOKEEPERS as ZOOKEEPERS
-from strongbox.declared.workers import with_denials
 from strongbox.engine.setting_aliases import both_given, respell
 from strongbox.engine.settings import (
     CommonSettings,
@@ -25,6 +21,10 @@ from strongbox.engine.settings import (
     duplicates,
     unknown_keys,
 )
+from strongbox.inventory.connect_acls import with_denials
+from strongbox.inventory.services import BROKERS as BROKERS  # re-exported for deploys
+from strongbox.inventory.services import CONNECT, CONTROLLERS, GROUPS, SERVICES
+from strongbox.inventory.services import ZOOKEEPERS as ZOOKEEPERS
 from strongbox.roles.access import settings as access_settings
 from strongbox.roles.access.settings import AccessSettings, Application
 from strongbox.roles.adoption import plan as adoption

@@ -10,9 +10,9 @@ from collections.abc import Iterable, Mapping, Sequence
 from pathlib import Path
 from typing import Any
 
-from strongbox.declared.cluster import ROLES, Cluster, Declared, load
-from strongbox.declared.services import GROUPS, SERVICES
 from strongbox.engine.settings import SettingsError
+from strongbox.inventory.cluster import ROLES, Cluster, Declared, load
+from strongbox.inventory.services import GROUPS, SERVICES
 from strongbox.operator_io.text import decode, few
 
 ELSEWHERE = "there is no config.py here: run this in the cluster folder"
@@ -173,9 +173,9 @@ def read(path: str, config: Any = None) -> tuple[Cluster, Any]:
     from pyinfra.context import ctx_config, ctx_inventory, ctx_state
     from pyinfra_cli.inventory import make_inventory
 
-    from strongbox.declared import python_files
+    from strongbox.inventory import file_reader
 
-    python_files.install()
+    file_reader.install()
     if "." not in sys.path:  # pyinfra does that too, for modules beside the inventory
         sys.path.append(".")
     config = config or Config()  # type: ignore[no-untyped-call]
