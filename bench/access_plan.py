@@ -14,7 +14,7 @@ from bench.figures import options
 from strongbox.inventory.cluster import load
 from strongbox.roles.access.acl_format import changed
 from strongbox.roles.access.plan import InForce, plan, received
-from strongbox.site.access import wanted
+from strongbox.wiring.access import wanted
 
 _OF_EACH = 10
 

@@ -11,7 +11,7 @@ from pathlib import Path
 
 from bench.figures import options
 from strongbox.inventory.cluster import Declared, load
-from strongbox.site import site
+from strongbox.wiring import site
 
 _ZOOKEEPERS = 5
 

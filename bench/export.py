@@ -20,8 +20,8 @@ from strongbox.roles.tls.pki import keystores
 from strongbox.roles.tls.store_state import wanted_stores
 from strongbox.roles.zookeeper.files import four_letter_command
 from strongbox.services.java_service import stores_digest_command
-from strongbox.site import HostSite, site
 from strongbox.system.distros import DEBIAN
+from strongbox.wiring import HostSite, site
 
 _USAGES = {
     ExtendedKeyUsageOID.SERVER_AUTH: "TLS Web Server Authentication",

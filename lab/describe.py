@@ -72,7 +72,7 @@ def listeners() -> dict[str, str]:
     # Takes longer than all that other commands of the lab need.
     from strongbox.engine.settings import SettingsError
     from strongbox.inventory.loader import read_cluster
-    from strongbox.site import servers
+    from strongbox.wiring import servers
 
     try:
         cluster = read_cluster(_INVENTORY)

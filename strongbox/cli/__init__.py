@@ -261,7 +261,7 @@ def claims(markdown: bool, words: Sequence[str]) -> None:
       strongbox claims swap
     """
     from strongbox.cli import reference
-    from strongbox.site import evidence
+    from strongbox.wiring import evidence
 
     rows = [(check.id, check.claim, ", ".join(check.serves)) for check in evidence.claims()]
     _list(markdown, reference.claims_markdown, ("check", "claim", "evidence of"), rows, words)

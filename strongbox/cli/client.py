@@ -23,8 +23,8 @@ from strongbox.roles.tls.pki.authority import can_open_keys
 from strongbox.roles.tls.pki.issued_certificates import Identity, IdentityError, Told
 from strongbox.roles.tls.pki.profiles import AuthorityName
 from strongbox.roles.tls.store_diff import summary
-from strongbox.site import bearer, compression, name_problem, outside, servers
-from strongbox.site.messages import ApplicationMessages
+from strongbox.wiring import bearer, compression, name_problem, outside, servers
+from strongbox.wiring.messages import ApplicationMessages
 
 
 @click.command()

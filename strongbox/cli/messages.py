@@ -27,7 +27,7 @@ from strongbox.roles.tls.pki import issued_certificates, manifest
 from strongbox.roles.tls.pki.issued_certificates import Told
 from strongbox.roles.tls.pki.manifest import Manifest
 from strongbox.roles.tls.pki.profiles import AuthorityName
-from strongbox.site.messages import ApplicationMessages, other_use, place_in
+from strongbox.wiring.messages import ApplicationMessages, other_use, place_in
 
 _MOST = LIMIT - 2_500  # leaves room for the statements of the key's administrators
 _TOO_MANY = (

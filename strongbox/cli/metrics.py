@@ -19,7 +19,7 @@ from strongbox.roles.metrics import monitoring_config
 from strongbox.roles.tls.pki import issued_certificates, manifest
 from strongbox.roles.tls.pki.issued_certificates import Told
 from strongbox.roles.tls.pki.profiles import EXPORTER_NAME
-from strongbox.site import exporters
+from strongbox.wiring import exporters
 
 _PLACE = re.compile(r'^rule_files: \["(.+)/rules\.yml"\]$', re.MULTILINE)
 

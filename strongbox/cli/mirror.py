@@ -30,7 +30,7 @@ from strongbox.roles.clients import client_bundle
 from strongbox.roles.clients.client_bundle import Bundle, Client, Issuer
 from strongbox.roles.connectors.mirrors import CONSUMER, COPIES, PRODUCER, TASKS
 from strongbox.roles.connectors.settings import names_of_mirror
-from strongbox.site import name_problem, servers
+from strongbox.wiring import name_problem, servers
 
 _NAME, _FILE = "mirror", "mirror.properties"
 # ACLs are declared in each cluster, not mirrored: a principal that may copy ACLs could grant itself

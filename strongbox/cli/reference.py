@@ -20,7 +20,7 @@ from strongbox.engine.setting_aliases import RenamedValue, names_of
 from strongbox.engine.settings import RoleSettings, Settings
 from strongbox.inventory.cluster import ROLES
 from strongbox.roles.volumes.plan import CONFIRMABLE, Reason
-from strongbox.site.evidence import claims
+from strongbox.wiring.evidence import claims
 
 _HEAD = """\
 # Settings

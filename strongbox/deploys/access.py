@@ -12,7 +12,7 @@ Examples:
 from strongbox.engine.operations import once
 from strongbox.roles.access.deploy import declare, restore_revocations
 from strongbox.running.session import begin
-from strongbox.site.access import questions, revocations, wanted
+from strongbox.wiring.access import questions, revocations, wanted
 
 
 def access() -> None:

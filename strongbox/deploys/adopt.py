@@ -21,9 +21,9 @@ from strongbox.roles.controller import deploy as controller
 from strongbox.roles.moves.deploy import forget, move, reach
 from strongbox.running.session import begin
 from strongbox.services.lifecycle import next_phase
-from strongbox.site import site as declared
-from strongbox.site.access import questions
-from strongbox.site.adoption import (
+from strongbox.wiring import site as declared
+from strongbox.wiring.access import questions
+from strongbox.wiring.adoption import (
     gone,
     joined,
     old_controllers,

@@ -11,8 +11,8 @@ Example:
 from strongbox.roles.connect.files import USER
 from strongbox.roles.connectors.deploy import declare
 from strongbox.running.session import begin
-from strongbox.site import site
-from strongbox.site.connectors import questions, read
+from strongbox.wiring import site
+from strongbox.wiring.connectors import questions, read
 
 
 def connectors() -> None:

@@ -10,7 +10,7 @@ Example:
 
 from strongbox.roles.ebs.deploy import provision
 from strongbox.running.session import begin
-from strongbox.site import ebs_hosts
+from strongbox.wiring import ebs_hosts
 
 
 def ebs() -> None:

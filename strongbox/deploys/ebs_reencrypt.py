@@ -16,7 +16,7 @@ from strongbox.roles.ebs.deploy import reencrypt
 from strongbox.roles.ebs.operations import Service
 from strongbox.roles.kafka.operations import KAFKA, come_up, gate, in_sync_command
 from strongbox.running.session import begin
-from strongbox.site import ebs_hosts, site
+from strongbox.wiring import ebs_hosts, site
 
 
 def ebs_reencrypt() -> None:

@@ -12,7 +12,7 @@ from pyinfra import host
 
 from strongbox.roles.hardening import deploy as hardening
 from strongbox.running.session import begin
-from strongbox.site import hardened, spared
+from strongbox.wiring import hardened, spared
 
 
 def heap_dump() -> None:

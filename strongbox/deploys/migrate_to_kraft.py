@@ -21,8 +21,8 @@ from strongbox.roles.kafka import deploy as kafka
 from strongbox.roles.migration import deploy as migration
 from strongbox.roles.migration.plan import Phase
 from strongbox.running.session import begin
-from strongbox.site import site as declared
-from strongbox.site.migration import standing
+from strongbox.wiring import site as declared
+from strongbox.wiring.migration import standing
 
 
 def migrate_to_kraft() -> None:

@@ -12,8 +12,8 @@ Examples:
 from strongbox.engine.operations import once
 from strongbox.roles.moves.deploy import move
 from strongbox.running.session import begin
-from strongbox.site.access import questions
-from strongbox.site.moves import wanted
+from strongbox.wiring.access import questions
+from strongbox.wiring.moves import wanted
 
 
 def move_partitions() -> None:

@@ -25,7 +25,7 @@ from strongbox.roles.volumes.operations import mounted_volumes
 from strongbox.running.session import begin
 from strongbox.services.lifecycle import start, turn_by_turn
 from strongbox.services.restart_rounds import Rounds
-from strongbox.site import HostSite, in_turn, site, spared
+from strongbox.wiring import HostSite, in_turn, site, spared
 
 
 def patch_hosts() -> None:

@@ -11,7 +11,7 @@ Example:
 from strongbox.engine.operations import once
 from strongbox.roles.evidence import deploy
 from strongbox.running.session import begin
-from strongbox.site.evidence import crashing, evidence
+from strongbox.wiring.evidence import crashing, evidence
 
 
 def prove() -> None:

@@ -22,7 +22,7 @@ from strongbox.roles.tls.rotation.participants import Fleet
 from strongbox.roles.tls.rotation.plan import Step
 from strongbox.roles.zookeeper import deploy as zookeeper
 from strongbox.running.session import begin
-from strongbox.site import HostSite, fleet, site
+from strongbox.wiring import HostSite, fleet, site
 
 
 def rotate_certs() -> None:

@@ -11,7 +11,7 @@ Example:
 
 from strongbox.roles.volumes.keys import deploy as keys
 from strongbox.running.session import begin
-from strongbox.site import volume_keys
+from strongbox.wiring import volume_keys
 
 
 def rotate_volume_keys() -> None:

@@ -28,11 +28,11 @@ from strongbox.roles.volumes.keys import deploy as keys
 from strongbox.roles.volumes.operations import being_set_up
 from strongbox.roles.zookeeper import deploy as zookeeper
 from strongbox.running.session import begin
-from strongbox.site import site as declared
-from strongbox.site.access import of_workers, questions, revocations
-from strongbox.site.obstacles import refuse_obstacles
-from strongbox.site.trial import try_new_host
-from strongbox.site.upgrade import warn_of_locked_out
+from strongbox.wiring import site as declared
+from strongbox.wiring.access import of_workers, questions, revocations
+from strongbox.wiring.host_self_test import try_new_host
+from strongbox.wiring.kafka_upgrade import warn_of_locked_out
+from strongbox.wiring.prechecks import refuse_obstacles
 
 
 def site(cluster: Cluster | None = None) -> None:

@@ -18,8 +18,8 @@ from strongbox.roles.kafka import deploy as kafka
 from strongbox.roles.volumes import deploy as volumes
 from strongbox.roles.zookeeper import deploy as zookeeper
 from strongbox.running.session import begin
-from strongbox.site import HostSite
-from strongbox.site import site as declared
+from strongbox.wiring import HostSite
+from strongbox.wiring import site as declared
 
 
 def unlock() -> None:

@@ -15,8 +15,8 @@ from strongbox.engine.operations import in_run, once
 from strongbox.engine.session import begin_looking
 from strongbox.roles.evidence import deploy
 from strongbox.running.session import cluster
-from strongbox.site.evidence import evidence
-from strongbox.site.hosts import site
+from strongbox.wiring.evidence import evidence
+from strongbox.wiring.hosts import site
 
 
 def verify() -> None:

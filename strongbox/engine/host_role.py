@@ -16,7 +16,7 @@ from strongbox.engine.listener import Listener
 from strongbox.engine.plan import ManagedDirectory, ManagedFile
 
 if TYPE_CHECKING:  # the only type of a higher layer that roles refer to
-    from strongbox.site.hosts import HostSite
+    from strongbox.wiring.hosts import HostSite
 
 
 class Part:

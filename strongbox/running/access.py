@@ -26,9 +26,9 @@ from strongbox.roles.tls.pki import issued_certificates
 from strongbox.roles.tls.pki.issued_certificates import Identity
 from strongbox.running.hosts import Hosts, Unanswered, opened
 from strongbox.services.kafka_node import BROKER_PRINCIPAL
-from strongbox.site.access import noting, questions, super_users
-from strongbox.site.hosts import site
-from strongbox.site.upgrade import locked_out
+from strongbox.wiring.access import noting, questions, super_users
+from strongbox.wiring.hosts import site
+from strongbox.wiring.kafka_upgrade import locked_out
 
 _EVERYTHING, _STILL = "everything, as a super user", "everything, until the old ports close"
 _EACH = "what each of them may do"

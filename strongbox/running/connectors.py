@@ -11,7 +11,7 @@ from strongbox.engine.settings import SettingsError
 from strongbox.operator_io.errors import OperatorError
 from strongbox.roles.connectors.operations import command
 from strongbox.running.hosts import Unanswered, opened
-from strongbox.site.connectors import questions
+from strongbox.wiring.connectors import questions
 
 
 def ask(inventory: str, step: str, names: Sequence[str] = ()) -> dict[str, Any]:

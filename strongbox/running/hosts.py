@@ -30,8 +30,8 @@ from strongbox.roles.adoption.plan import PROPERTIES
 from strongbox.running import lines
 from strongbox.running.preflight import host_key_problems
 from strongbox.running.process import take_passphrase
-from strongbox.site.adoption import phase_of
-from strongbox.site.migration import configuration
+from strongbox.wiring.adoption import phase_of
+from strongbox.wiring.migration import configuration
 
 T = TypeVar("T")
 

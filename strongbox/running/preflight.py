@@ -37,14 +37,14 @@ from strongbox.protocol.run_name import named_run
 from strongbox.running import asked, known_hosts, lines, openssh, output
 from strongbox.running.process import no_core_dumps, take_passphrase
 from strongbox.running.terminal import say
-from strongbox.site import (
+from strongbox.wiring import (
     archive_problems,
     audit_problems,
     plugin_problems,
     rule_problems,
     user_problems,
 )
-from strongbox.site.evidence import crash_problems
+from strongbox.wiring.evidence import crash_problems
 
 INTERRUPTED = 130
 # These two deploys end with their own exit code, which pyinfra would turn into 0 or 1. The first

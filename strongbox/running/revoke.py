@@ -26,9 +26,9 @@ from strongbox.roles.kafka.scram_passwords import User
 from strongbox.roles.tls.pki import issued_certificates
 from strongbox.running.access import from_any
 from strongbox.running.hosts import Hosts, Unanswered, opened
-from strongbox.site.access import questions, super_user_probes
-from strongbox.site.access import revocations as declared_revocations
-from strongbox.site.parts import outside, users_of
+from strongbox.wiring.access import questions, super_user_probes
+from strongbox.wiring.access import revocations as declared_revocations
+from strongbox.wiring.role_inputs import outside, users_of
 
 ROTATE = "pyinfra INVENTORY deploys/rotate_certs.py --data rotate=ca"
 

@@ -11,8 +11,8 @@ from strongbox.engine import session
 from strongbox.engine.operations import once
 from strongbox.inventory.cluster import Cluster
 from strongbox.inventory.loader import dropped_properties
-from strongbox.site.adoption import as_found as as_joined
-from strongbox.site.migration import as_found, refuse_without_zookeeper
+from strongbox.wiring.adoption import as_found as as_joined
+from strongbox.wiring.migration import as_found, refuse_without_zookeeper
 
 
 def begin() -> Cluster:

@@ -28,7 +28,7 @@ from strongbox.roles.kafka import files as kafka
 from strongbox.roles.zookeeper import files as zookeeper
 from strongbox.running.process import end
 from strongbox.services import lifecycle
-from strongbox.site import parts
+from strongbox.wiring import role_inputs
 from tests.unit.tls_support import FastAge
 
 ROLES = Path(strongbox.roles.__file__).parent
@@ -97,7 +97,7 @@ if __name__ == "__main__":
     arguments.all_global_arguments()
     with suppress(SettingsError):  # the example names nobody yet who could unlock volumes
         read_cluster("inventories/onprem.py")
-    parts._rules(None)
+    role_inputs._rules(None)
     for name in ("kafka/host/partition_state", "access/host/reconcile"):
         bundler.program(ROLES / f"{name}.py")
     gc.freeze()  # what is here already is not looked through in each fork

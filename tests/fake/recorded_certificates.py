@@ -20,7 +20,7 @@ from strongbox.roles.tls.pki.authority import Authorities
 from strongbox.roles.tls.pki.issued_certificates import Identity
 from strongbox.roles.tls.pki.profiles import AuthorityName, Leaf, client, operator
 from strongbox.roles.tls.rotation.participants import Fleet
-from strongbox.site import fleet
+from strongbox.wiring import fleet
 from tests.answers import answer
 from tests.fake.conftest import Inventory
 from tests.unit.ca_directory import WORDS

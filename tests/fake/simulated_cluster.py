@@ -20,7 +20,7 @@ from strongbox.roles.kafka.facts import SeenBroker
 from strongbox.roles.kafka.host.partition_state import answer_line
 from strongbox.roles.patches import operations as patches
 from strongbox.roles.zookeeper.facts import SeenMember
-from strongbox.site import site
+from strongbox.wiring import site
 from tests.answers import answer
 
 STORES = "0" * 64

@@ -11,7 +11,7 @@ from pyinfra import host, state
 from strongbox.roles.audit.operations import unused_absent
 from strongbox.roles.audit.role import Audit
 from strongbox.engine.session import begin
-from strongbox.site import site
+from strongbox.wiring import site
 
 begin()
 unused_absent(node=site(state.strongbox_cluster, host.name).part(Audit).host)

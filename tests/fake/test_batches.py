@@ -14,7 +14,7 @@ ROLL = """\
 from pyinfra import host
 from strongbox.roles.kafka import deploy as kafka
 from strongbox.running.session import begin
-from strongbox.site import site
+from strongbox.wiring import site
 
 kafka.roll(site(begin(), host.name).brokers, lambda _: False, lambda _: True)
 """

@@ -11,7 +11,7 @@ from tests.unit.test_connectors_plugins import JAR, KAFKA, MOVED
 ALLOW = """\
 from strongbox.roles.access.deploy import allow
 from strongbox.running.session import begin
-from strongbox.site.access import of_workers, questions
+from strongbox.wiring.access import of_workers, questions
 
 cluster = begin()
 allow("workers", of_workers(cluster), questions(cluster))
@@ -43,7 +43,7 @@ CHECK = """\
 from pyinfra import host
 from strongbox.roles.connectors.role import Connectors
 from strongbox.running.session import begin
-from strongbox.site import site
+from strongbox.wiring import site
 
 for check in site(begin(), host.name).part(Connectors).obstacles:
     check()

@@ -19,7 +19,7 @@ from pyinfra import host
 from strongbox.roles.metrics.role import Metrics
 from strongbox.roles.tls.deploy import distribute_stores
 from strongbox.running.session import begin
-from strongbox.site import site
+from strongbox.wiring import site
 here = site(begin(), host.name)
 distribute_stores(here.certificates)
 here.part(Metrics).start()

@@ -16,8 +16,8 @@ from strongbox.roles.messages import signing_keys
 from strongbox.roles.messages.role import Messages
 from strongbox.roles.tls.pki import profiles
 from strongbox.roles.tls.pki.keystores import pem_keystore
-from strongbox.site import site
-from strongbox.site.evidence import evidence
+from strongbox.wiring import site
+from strongbox.wiring.evidence import evidence
 from tests.fake.conftest import ended
 from tests.fake.recorded_certificates import FAKE_KEYS, Recorded
 from tests.fake.test_connectors import CONNECTORS, SECRETS, SHOP, answer

@@ -9,7 +9,7 @@ DEPLOY = """
 from pyinfra import host, state
 from strongbox.engine.operations import once
 from strongbox.engine.session import begin
-from strongbox.site import key_exchange, site
+from strongbox.wiring import key_exchange, site
 
 begin()
 here = site(state.strongbox_cluster, host.name)

@@ -9,7 +9,7 @@ from pyinfra import host, state
 
 from strongbox.engine.session import begin
 from strongbox.roles.kafka.deploy import tell_faults
-from strongbox.site import site
+from strongbox.wiring import site
 
 begin()
 here = site(state.strongbox_cluster, host.name)

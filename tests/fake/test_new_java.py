@@ -10,10 +10,10 @@ from tests.fake.conftest import ended
 DEPLOY = """
 from pyinfra import host, state
 from strongbox.engine.session import begin
-from strongbox.site import java, site
+from strongbox.wiring import java_change, site
 
 begin()
-part = site(state.strongbox_cluster, host.name).part(java.NewJava)
+part = site(state.strongbox_cluster, host.name).part(java_change.NewJava)
 for obstacle in part.obstacles:
     obstacle()
 part.install()

@@ -20,7 +20,7 @@ FAILS = {"success": False, "stderr": "asked to change ACLs"}
 STEP = """\
 from strongbox.roles.access.deploy import restore_revocations
 from strongbox.running.session import begin
-from strongbox.site.access import questions, revocations
+from strongbox.wiring.access import questions, revocations
 cluster = begin()
 restore_revocations(revocations(cluster), questions(cluster))
 """

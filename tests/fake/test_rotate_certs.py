@@ -1,7 +1,7 @@
 """`deploys/rotate_certs.py` by the real pyinfra, on hosts that answer with real certificates."""
 
 from strongbox.inventory.cluster import load
-from strongbox.site import site
+from strongbox.wiring import site
 from tests import signing_ca
 from tests.fake.conftest import ended
 from tests.fake.recorded_certificates import FAKE_KEYS, NOW, Recorded

@@ -12,7 +12,7 @@ from pyinfra import host, state
 
 from strongbox.roles.common.deploy import install_software
 from strongbox.engine.session import begin
-from strongbox.site import site
+from strongbox.wiring import site
 
 begin()
 install_software(site(state.strongbox_cluster, host.name).archive)

@@ -8,8 +8,8 @@ TRY = """
 from pyinfra import host, state
 from pyinfra.operations import server
 from strongbox.engine.session import begin
-from strongbox.site import site
-from strongbox.site.trial import try_new_host
+from strongbox.wiring import site
+from strongbox.wiring.host_self_test import try_new_host
 
 begin()
 try_new_host(site(state.strongbox_cluster, host.name))

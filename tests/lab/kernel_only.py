@@ -4,7 +4,7 @@ from pyinfra import host, state
 
 from strongbox.engine.session import begin
 from strongbox.roles.hardening.deploy import protect
-from strongbox.site import site
+from strongbox.wiring import site
 
 begin()
 protect(site(state.strongbox_cluster, host.name).hardening)

@@ -10,7 +10,7 @@ from strongbox.engine.session import begin
 from strongbox.roles.volumes.deploy import provision, unlock
 from strongbox.roles.volumes.keys.deploy import complete
 from strongbox.roles.volumes.operations import being_set_up
-from strongbox.site import site
+from strongbox.wiring import site
 
 begin()
 here = site(state.strongbox_cluster, host.name)

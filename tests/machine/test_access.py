@@ -92,7 +92,7 @@ from strongbox.services.java_service import Recorded, stores_digest_command
 from strongbox.services.kafka_node import CONTROLLER, Quorum
 from strongbox.services.log4j import RedactedLog
 from strongbox.services.systemd import renewed_command
-from strongbox.site.access import wanted
+from strongbox.wiring.access import wanted
 from tests import signing_ca
 from tests.examples import THOROUGH, examples, takes_long
 from tests.machine.conftest import free_ports

@@ -33,7 +33,7 @@ from strongbox.roles.kafka.files import properties
 from strongbox.roles.kafka.layout import BrokerHost, Layout, Stores
 from strongbox.roles.kafka.releases import Release
 from strongbox.roles.tls.pki import profiles
-from strongbox.site import bearer
+from strongbox.wiring import bearer
 from tests.examples import takes_long
 from tests.machine.conftest import free_ports
 from tests.machine.keycloak import Keycloak

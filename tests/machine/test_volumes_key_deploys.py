@@ -32,7 +32,7 @@ _COMPLETE = """\
 from pyinfra import host, state
 from strongbox.engine.session import begin
 from strongbox.roles.volumes.keys.deploy import complete
-from strongbox.site import volume_keys
+from strongbox.wiring import volume_keys
 
 begin()
 complete(volume_keys(state.strongbox_cluster)[host.name], {})

@@ -11,7 +11,7 @@ from strongbox.inventory.cluster import Cluster, Declared, load
 from strongbox.protocol.kafka_api import OPERATIONS, Acl
 from strongbox.roles.access import acl_format
 from strongbox.roles.access.settings import AccessSettings
-from strongbox.site.access import wanted
+from strongbox.wiring.access import wanted
 
 
 @pytest.mark.parametrize(

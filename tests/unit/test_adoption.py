@@ -29,8 +29,8 @@ from strongbox.roles.moves import admin_client, connectivity
 from strongbox.roles.moves.admin_client import Seen
 from strongbox.roles.moves.move_assessment import Wanted
 from strongbox.roles.moves.plan import Copies, Name
-from strongbox.site import adoption, site
-from strongbox.site.evidence import properties
+from strongbox.wiring import adoption, site
+from strongbox.wiring.evidence import properties
 from tests.unit.test_common_frames import answered, cluster_answer, min_isr_answer
 from tests.unit.test_site_migration import declare
 

@@ -10,7 +10,7 @@ from strongbox.engine.setting_aliases import names_of, respell
 from strongbox.engine.settings import Settings, SettingsError
 from strongbox.inventory.cluster import FORMER_KEYS, ROLES, Declared, load
 from strongbox.roles.evidence.model import setting_of
-from strongbox.site import evidence
+from strongbox.wiring import evidence
 from tests.unit.test_kafka_settings import PROVIDER, staff
 
 ONE_COPY, ONE_REPLICA = "kafka_allow_acks_from_one_copy", "kafka_allow_acks_from_one_replica"

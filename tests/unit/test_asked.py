@@ -44,7 +44,7 @@ def test_other_ways_to_import(text, tmp_path):
 
 
 def test_what_only_shares_a_word_is_no_copy(tmp_path):
-    (tmp_path / "ours.py").write_text("from strongbox.site import fleet\nfleet(None)")
+    (tmp_path / "ours.py").write_text("from strongbox.wiring import fleet\nfleet(None)")
     assert asked.deploys([str(tmp_path / "ours.py")]) == [""]
 
 

@@ -15,7 +15,7 @@ from strongbox.roles.audit.files import AuditHost
 from strongbox.roles.audit.role import Audit
 from strongbox.roles.audit.settings import AuditSettings
 from strongbox.roles.tls.pki import keystores, profiles
-from strongbox.site import parts, site
+from strongbox.wiring import role_inputs, site
 from tests.unit.test_access_settings import cluster
 from tests.unit.tls_support import CLUSTER, YEAR, make_cluster
 
@@ -98,7 +98,7 @@ def test_a_file_that_cannot_be_used_is_refused_before_any_host_is_asked(
         file.write_bytes(content)
         file.chmod(mode)
     declared = cluster(audit_siem=SIEM, **{f"audit_{setting}": str(file)})
-    (problem,) = parts.audit_problems(declared)
+    (problem,) = role_inputs.audit_problems(declared)
     assert problem.startswith(f"audit_{setting}: ") and str(file) in problem and said in problem
     with pytest.raises(SettingsError):
         files.wanted(host(siem=SIEM, **{setting: str(file)}))

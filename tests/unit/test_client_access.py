@@ -12,7 +12,7 @@ from strongbox.cli import command
 from strongbox.engine.listener import LOGIN
 from strongbox.roles.clients.standalone.client_properties import settings_in
 from strongbox.roles.tls.pki import issued_certificates, keystores
-from strongbox.site import evidence, kafka, user_problems
+from strongbox.wiring import evidence, kafka, user_problems
 from tests import signing_ca
 
 from .test_kafka_settings import staff

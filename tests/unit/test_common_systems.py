@@ -18,8 +18,8 @@ from strongbox.roles.hardening.operations import protected_memory
 from strongbox.roles.hardening.plan import steps
 from strongbox.roles.hardening.settings import HardeningSettings
 from strongbox.roles.kafka import files as kafka
-from strongbox.site import site
 from strongbox.system.distros import SYSTEMS, Need, system_of
+from strongbox.wiring import site
 from tests.answers import answer
 from tests.unit.test_hardening_plan import RIGHT
 from tests.unit.test_kafka_operations import NAMES, Run

@@ -15,7 +15,7 @@ from strongbox.roles.connectors.files import Workers, rights
 from strongbox.roles.connectors.host import secret_files
 from strongbox.roles.connectors.host.rest import kept_secrets
 from strongbox.roles.connectors.settings import OF_CLIENTS, ConnectorsSettings
-from strongbox.site.connectors import places
+from strongbox.wiring.connectors import places
 from tests.unit.test_access_settings import cluster
 from tests.unit.tls_support import canary
 

@@ -18,7 +18,7 @@ from strongbox.roles.tls.pki import profiles
 from strongbox.roles.tls.pki.keystores import StoreType, paths
 from strongbox.services.java_service import UnitGuard
 from strongbox.services.kafka_node import Ensemble, Quorum
-from strongbox.site.controller import _of_brokers
+from strongbox.wiring.controller import _of_brokers
 from tests.unit.host_files import LOG, written
 from tests.unit.host_files import properties as parsed
 from tests.unit.test_kafka_files import PEM, PKCS12, shown

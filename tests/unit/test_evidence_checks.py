@@ -26,7 +26,7 @@ from strongbox.roles.evidence.model import (
 )
 from strongbox.roles.evidence.process_checks import known_faults
 from strongbox.services import advisories
-from strongbox.site import evidence
+from strongbox.wiring import evidence
 
 NOW = datetime.datetime(2030, 5, 1, 12, 0, tzinfo=datetime.UTC)
 ARGUMENTS = [

@@ -10,7 +10,7 @@ from strongbox.roles.evidence import broker_checks
 from strongbox.roles.evidence.settings import EvidenceSettings
 from strongbox.roles.volumes.boot.files import MODULES
 from strongbox.services.log4j import Log4j2, RedactedLog
-from strongbox.site import evidence
+from strongbox.wiring import evidence
 
 UNIT = """\
 [Service]

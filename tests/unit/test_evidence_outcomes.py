@@ -18,8 +18,8 @@ from strongbox.roles.evidence.report import Report
 from strongbox.roles.tls.pki import profiles
 from strongbox.roles.tls.pki.keystores import pem_keystore
 from strongbox.services import advisories
-from strongbox.site import evidence
-from strongbox.site.hosts import PARTS
+from strongbox.wiring import evidence
+from strongbox.wiring.hosts import PARTS
 from tests import signing_ca
 from tests.unit.test_evidence_checks import seen
 from tests.unit.test_sidecar_certificates import issued

@@ -13,7 +13,7 @@ from pathlib import Path
 
 from strongbox.engine.plan import ManagedFile
 from strongbox.inventory.cluster import Declared, load
-from strongbox.site import site
+from strongbox.wiring import site
 
 RECORDED = Path(__file__).parents[1] / "data/host-file-digests.txt"
 ID_SETTINGS = {

@@ -10,7 +10,7 @@ import pytest
 import strongbox
 from strongbox.roles.metrics import files as metrics
 from strongbox.roles.metrics.settings import MetricsSettings
-from strongbox.site import trial
+from strongbox.wiring import host_self_test
 from tests import host_commands
 
 PACKAGE = Path(strongbox.__file__).parent
@@ -101,4 +101,4 @@ def test_the_oldest_systemd_knows_the_directives():
 
 
 def test_a_new_host_is_searched_only_for_programs_that_the_source_uses():
-    assert {*trial.REQUIRED, *trial.REQUIRED_FOR_VOLUMES} <= PROGRAMS
+    assert {*host_self_test.REQUIRED, *host_self_test.REQUIRED_FOR_VOLUMES} <= PROGRAMS

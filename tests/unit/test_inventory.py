@@ -26,7 +26,7 @@ from strongbox.roles.evidence.model import Looked
 from strongbox.roles.evidence.report import Report, write
 from strongbox.roles.volumes.crypto_assets import luks_keys
 from strongbox.roles.volumes.token import Purpose
-from strongbox.site import site as site_of
+from strongbox.wiring import site as site_of
 from tests.cbom import validated
 from tests.speed import HANGS_S
 from tests.unit.simulated_volume import SimulatedVolume

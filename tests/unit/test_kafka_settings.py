@@ -6,7 +6,7 @@ from strongbox.engine.settings import SettingsError
 from strongbox.roles.kafka import external_principals
 from strongbox.roles.kafka.settings import KafkaSettings, problems
 from strongbox.roles.zookeeper.settings import ZookeeperSettings
-from strongbox.site import evidence
+from strongbox.wiring import evidence
 
 MINIMAL = {"kafka_broker_id": 1, "kafka_archive": "kafka.tgz"}
 

@@ -32,7 +32,7 @@ from strongbox.roles.volumes.crypto_assets import due_purposes, luks_keys
 from strongbox.roles.volumes.keys import plan
 from strongbox.roles.volumes.role import Volumes
 from strongbox.roles.volumes.token import Purpose
-from strongbox.site import site as site_of
+from strongbox.wiring import site as site_of
 from tests.unit.custody_support import bao as bao
 from tests.unit.custody_support import kmip_settings, made_kms_key
 from tests.unit.simulated_volume import SimulatedVolume

@@ -18,9 +18,9 @@ from strongbox.roles.metrics.role import Metrics
 from strongbox.roles.tls import store_state
 from strongbox.roles.tls.pki import issued_certificates, keystores, profiles
 from strongbox.roles.tls.pki.keystores import StoreType
-from strongbox.site import exporters
-from strongbox.site import site as site_of
-from strongbox.site.parts import archive_problems
+from strongbox.wiring import exporters
+from strongbox.wiring import site as site_of
+from strongbox.wiring.role_inputs import archive_problems
 from tests.unit.test_access_settings import cluster
 from tests.unit.test_client_access import site as site
 from tests.unit.test_messages_bundles import INVENTORY

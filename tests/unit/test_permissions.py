@@ -9,7 +9,7 @@ from strongbox.roles.kafka import files as kafka_files
 from strongbox.roles.volumes import files as volumes_files
 from strongbox.roles.volumes.boot import files as boot_files
 from strongbox.roles.zookeeper import files as zookeeper_files
-from strongbox.site import site
+from strongbox.wiring import site
 
 # What holds neither data nor a secret: systemd shows units to everyone anyway, programs can be run,
 # and the rest are folders on the way to them.

@@ -10,8 +10,8 @@ from strongbox.roles.custody.settings import CUSTODIANS
 from strongbox.roles.hardening import heap_dumper
 from strongbox.roles.metrics import files as metrics
 from strongbox.roles.volumes.boot import files as boot
-from strongbox.site.hosts import site
 from strongbox.system.distros import SYSTEMS
+from strongbox.wiring.hosts import site
 
 PAGE = Path(__file__).resolve().parents[2] / "docs/reach-hosts.md"
 HOST = {

@@ -8,7 +8,7 @@ from pathlib import Path
 import pytest
 
 from strongbox.cli import main, reference
-from strongbox.site.evidence import claims
+from strongbox.wiring.evidence import claims
 
 PROJECT = Path(__file__).parents[2]
 RELEASED = PROJECT / "tests/data/released"

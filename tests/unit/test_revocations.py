@@ -13,7 +13,7 @@ from strongbox.roles.access.host import super_users as probe
 from strongbox.roles.access.host.super_users import SuperUsers
 from strongbox.roles.access.plan import InForce, Wanted, denials, plan, received
 from strongbox.roles.access.revocations import FILE, RevocationListError
-from strongbox.site.access import wanted
+from strongbox.wiring.access import wanted
 from tests.unit.test_access_settings import cluster
 from tests.unit.test_kafka_files import file, host
 

@@ -16,7 +16,7 @@ from strongbox.roles.metrics import monitoring_config
 from strongbox.roles.tls.pki import keys, keystores, profiles
 from strongbox.roles.tls.plan import decide
 from strongbox.roles.tls.store_diff import StoreObservation, StoreWanted
-from strongbox.site import site
+from strongbox.wiring import site
 from tests.speed import HANGS_S
 from tests.unit.test_access_settings import cluster
 from tests.unit.tls_support import CLUSTER, YEAR, make_cluster

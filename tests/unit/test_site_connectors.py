@@ -12,10 +12,10 @@ from strongbox.roles.access import revocations
 from strongbox.roles.messages import signing_keys
 from strongbox.roles.tls.pki import issued_certificates, profiles
 from strongbox.roles.tls.pki.profiles import AuthorityName
-from strongbox.site import fleet, name_problem, site, user_problems
-from strongbox.site.connect import operators
-from strongbox.site.connectors import configs, plugin_problems, plugins, questions
 from strongbox.system.archive import record
+from strongbox.wiring import fleet, name_problem, site, user_problems
+from strongbox.wiring.connect import operators
+from strongbox.wiring.connectors import configs, plugin_problems, plugins, questions
 from tests.unit.tls_support import YEAR, make_cluster
 
 SOURCE = {"class": "a.Source", "produces": ["shop.*"]}

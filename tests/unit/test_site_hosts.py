@@ -1,6 +1,6 @@
 """What roles are told of a host."""
 
-from strongbox.site import fleet
+from strongbox.wiring import fleet
 from tests.unit.test_site_migration import declare
 
 

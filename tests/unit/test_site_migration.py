@@ -12,8 +12,8 @@ from strongbox.roles.migration import plan
 from strongbox.roles.migration.plan import Phase
 from strongbox.roles.tls import role as stores
 from strongbox.roles.tls.expiry_report import silent
-from strongbox.site import migration, site
-from strongbox.site.evidence import evidence, properties
+from strongbox.wiring import migration, site
+from strongbox.wiring.evidence import evidence, properties
 
 # Enough of what a host's configuration says to know its phase.
 TOLD = {

@@ -10,7 +10,7 @@ from strongbox.roles.access.usage import Noted, Use
 from strongbox.roles.kafka.facts import SeenBroker
 from strongbox.roles.kafka.host.broker import has_kafka_3
 from strongbox.roles.kafka.old_clients import problem
-from strongbox.site import upgrade
+from strongbox.wiring import kafka_upgrade
 from tests.unit.test_site_migration import declare
 
 GROUPS = ("controllers", "brokers")
@@ -53,7 +53,7 @@ def test_only_the_latest_library_of_scram_applications_counts(tmp_path):
         use("librdkafka 2.0.2", "upgraded"),
         use("", "admin@operators", "INTERNAL"),
     ]
-    assert upgrade.locked_out(declare(tmp_path, GROUPS, **SCRAM), uses) == [LOCKED_OUT]
+    assert kafka_upgrade.locked_out(declare(tmp_path, GROUPS, **SCRAM), uses) == [LOCKED_OUT]
 
 
 @pytest.mark.parametrize(("jar", "expected"), [("zookeeper-3.8.6", True), ("kafka-4.4.0", False)])
@@ -83,12 +83,12 @@ def test_only_the_run_that_upgrades_warns(
     def look(_self, hosts):
         return dict.fromkeys(hosts, SeenBroker(running=True))
 
-    monkeypatch.setattr(upgrade, "host", SimpleNamespace(name="brokers1"))
-    monkeypatch.setattr(upgrade, "inventory", SimpleNamespace(get_host=get_host))
-    monkeypatch.setattr(upgrade, "in_run", lambda _: True)
-    monkeypatch.setattr(upgrade, "once", lambda _, compute: compute())
-    monkeypatch.setattr(upgrade, "logger", logging.getLogger(__name__))
-    monkeypatch.setattr(type(upgrade.KAFKA), "look", look)
-    upgrade.warn_of_locked_out(cluster)
+    monkeypatch.setattr(kafka_upgrade, "host", SimpleNamespace(name="brokers1"))
+    monkeypatch.setattr(kafka_upgrade, "inventory", SimpleNamespace(get_host=get_host))
+    monkeypatch.setattr(kafka_upgrade, "in_run", lambda _: True)
+    monkeypatch.setattr(kafka_upgrade, "once", lambda _, compute: compute())
+    monkeypatch.setattr(kafka_upgrade, "logger", logging.getLogger(__name__))
+    monkeypatch.setattr(type(kafka_upgrade.KAFKA), "look", look)
+    kafka_upgrade.warn_of_locked_out(cluster)
     assert (LOCKED_OUT in caplog.messages) is warns
     assert ("brokers3: has no record of its clients" in caplog.text) is warns

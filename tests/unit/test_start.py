@@ -7,8 +7,8 @@ import pytest
 from strongbox.inventory.cluster import in_phase
 from strongbox.roles.adoption.plan import Phase as Adoption
 from strongbox.roles.migration.plan import Phase as Migration
-from strongbox.site import site
-from strongbox.site.evidence import command
+from strongbox.wiring import site
+from strongbox.wiring.evidence import command
 from tests.unit.host_files import written
 from tests.unit.test_site_migration import declare
 

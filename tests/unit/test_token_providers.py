@@ -15,7 +15,7 @@ from strongbox.roles.clients.client_bundle import Client, Issuer, Login, create
 from strongbox.roles.clients.standalone import oauth
 from strongbox.roles.clients.standalone.oauth import Problem
 from strongbox.roles.clients.standalone.token_claims import SUBJECT_CLAIM, user_claims
-from strongbox.site import bearer
+from strongbox.wiring import bearer
 from tests import signing_ca
 from tests.provider_shapes import CLIENT, SHAPES
 from tests.speed import nobody

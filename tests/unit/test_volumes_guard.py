@@ -13,7 +13,7 @@ from strongbox.inventory.cluster import Declared, load
 from strongbox.roles.kafka import files as kafka_files
 from strongbox.roles.volumes import scripts
 from strongbox.roles.zookeeper import files as zookeeper_files
-from strongbox.site import site
+from strongbox.wiring import site
 
 EBS = "vol-0123456789abcdef0"
 RECIPIENT = "age1zxra6wa6x2nncsg6kl9drcfhyucw75uz8v9e2xwh5npqps9avu2qln0hjr"

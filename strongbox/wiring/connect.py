@@ -16,7 +16,7 @@ from strongbox.roles.connect.rest_access import Operators
 from strongbox.roles.tls.certificates import Store
 from strongbox.roles.tls.pki import profiles
 from strongbox.roles.tls.pki.keystores import StoreType, paths
-from strongbox.site import connectors, parts
+from strongbox.wiring import connectors, role_inputs
 
 unit, life = USER, CONNECT
 
@@ -29,12 +29,12 @@ def host(cluster: Cluster, node: Node) -> ConnectHost:
         plugins.append(converter.base)
     worker = replace(connectors.worker(cluster, node), plugins=plugins)
     return ConnectHost(
-        **parts.java_host(cluster, node, Layout(node.common.base_dir)),
+        **role_inputs.java_host(cluster, node, Layout(node.common.base_dir)),
         worker=worker,
         brokers=connectors.brokers(cluster),
         copies=cluster.kafka.default_replication_factor,
         rest=paths(worker.store(REST), StoreType.PKCS12),
-        kafka=parts.store(node, worker.store(KAFKA)),
+        kafka=role_inputs.store(node, worker.store(KAFKA)),
         others=[
             connectors.worker(cluster, item).server
             for name, item in cluster.workers.items()

@@ -63,10 +63,10 @@ from strongbox.roles.zookeeper.files import ZookeeperHost
 from strongbox.services.java_service import UnitGuard
 from strongbox.services.kafka_node import Ensemble
 from strongbox.services.lifecycle import Lifecycle
-from strongbox.site import connect, connectors, controller, kafka, parts, zookeeper
-from strongbox.site.java import NewJava
-from strongbox.site.key_exchange import HybridKeyExchange
 from strongbox.system.archive import Archive
+from strongbox.wiring import connect, connectors, controller, kafka, role_inputs, zookeeper
+from strongbox.wiring.java_change import NewJava
+from strongbox.wiring.key_exchange import HybridKeyExchange
 
 Managed = Sequence[ManagedDirectory | ManagedFile]
 T = TypeVar("T")
@@ -129,7 +129,7 @@ class HostSite:
 
         The result is None if the host's volumes are unencrypted.
         """
-        return parts.guard(self.cluster, self.node, folders)
+        return role_inputs.guard(self.cluster, self.node, folders)
 
     # Queries that the services' roles make about any host, by its name.
 
@@ -166,11 +166,11 @@ class HostSite:
 
     @property
     def archive(self) -> Archive:
-        return parts.archive(self.node)
+        return role_inputs.archive(self.node)
 
     @property
     def redactor(self) -> Redactor:
-        return parts.redactor(self.node)
+        return role_inputs.redactor(self.node)
 
     @property
     def key_service(self) -> KeyService | None:
@@ -226,7 +226,7 @@ class HostSite:
     def asks_zookeeper(self) -> Ensemble | None:
         """How the first broker reaches ZooKeeper to query a migration; None on all other hosts."""
         is_querying_host = self.is_first_broker and self.cluster.has_zookeeper
-        return parts.ensemble(self.cluster, self.node) if is_querying_host else None
+        return role_inputs.ensemble(self.cluster, self.node) if is_querying_host else None
 
     @cached_property
     def certificates(self) -> HostCertificates:
@@ -304,7 +304,7 @@ class HostSite:
     def lists_cluster_assets(self) -> bool:
         """Whether this is the one host that also lists the cluster-wide cryptographic assets.
 
-        That is the first broker. `site.evidence` chooses another host if a verification cannot
+        That is the first broker. `wiring.evidence` chooses another host if a verification cannot
         inspect it.
         """
         return self.name == next(iter(self.cluster.brokers or self.cluster.nodes))
@@ -406,7 +406,7 @@ class _Site:
         if periods.dates:
             reports = Path(self.cluster.evidence_dir) / self.cluster.name
             periods = periods.without_refuted(stored_reports.first_listed(reports))
-        hosts = self.each(parts.volumes).items()
+        hosts = self.each(role_inputs.volumes).items()
         return {name: replace(host, cryptoperiods=periods) for name, host in hosts}
 
     @cached_property

@@ -48,12 +48,12 @@ from strongbox.roles.moves.executor import DIES_S, patiently
 from strongbox.roles.moves.move_assessment import Wanted
 from strongbox.roles.moves.operations import relay
 from strongbox.roles.moves.plan import Name
-from strongbox.site import parts
-from strongbox.site.access import noting, questions, super_users
-from strongbox.site.access import wanted as access_wanted
-from strongbox.site.hosts import KAFKA, site
-from strongbox.site.migration import properties
-from strongbox.site.moves import everywhere
+from strongbox.wiring import role_inputs
+from strongbox.wiring.access import noting, questions, super_users
+from strongbox.wiring.access import wanted as access_wanted
+from strongbox.wiring.hosts import KAFKA, site
+from strongbox.wiring.migration import properties
+from strongbox.wiring.moves import everywhere
 
 # Phases whose next step depends on which clients use the brokers.
 _ASKS = (Phase.MOVED, Phase.SHARED, Phase.KEPT, Phase.ALONE)
@@ -231,7 +231,7 @@ def _old(cluster: Cluster, addresses: Mapping[int, str]) -> dict[int, str]:
     all_brokers = dict(addresses)
     if cluster.has_zookeeper:
         name, node = next(iter(cluster.brokers.items()))
-        ask = parts.ensemble(cluster, node).ask_command("look")
+        ask = role_inputs.ensemble(cluster, node).ask_command("look")
         zookeeper_state = told(inventory.get_host(name).get_fact(EnsembleState, ask=ask))
         all_brokers |= dict.fromkeys({*zookeeper_state.brokers} - addresses.keys(), "")
     declared = cluster.broker_names

@@ -14,8 +14,8 @@ from strongbox.roles.access.usage import Use, of_applications, when
 from strongbox.roles.kafka import old_clients
 from strongbox.roles.kafka.facts import runs_kafka_3_question
 from strongbox.roles.kafka.operations import KAFKA
-from strongbox.site.access import super_users
-from strongbox.site.hosts import site
+from strongbox.wiring.access import super_users
+from strongbox.wiring.hosts import site
 
 
 def locked_out(cluster: Cluster, uses: Iterable[Use]) -> list[str]:

@@ -18,8 +18,8 @@ from strongbox.roles.migration.plan import Phase, Standing, needs_zookeeper, pre
 from strongbox.services.java_service import JavaHost
 from strongbox.services.lifecycle import Lifecycle
 from strongbox.services.systemd import Service
-from strongbox.site import parts
-from strongbox.site.hosts import CONTROLLER, KAFKA, service_of, site
+from strongbox.wiring import role_inputs
+from strongbox.wiring.hosts import CONTROLLER, KAFKA, service_of, site
 
 Node = TypeVar("Node", bound=JavaHost)
 Seen = TypeVar("Seen", bound=Service)
@@ -47,7 +47,7 @@ def refuse_without_zookeeper(cluster: Cluster) -> None:
     # One broker is enough, as all brokers are configured before any of them restarts.
     inspected = [*cluster.controllers, *list(cluster.brokers)[:1]]
     # Kafka 4 cannot finalise a migration: none of its controllers would become the active one.
-    can_finalise = parts.release(next(iter(cluster.controllers.values()))).zookeeper
+    can_finalise = role_inputs.release(next(iter(cluster.controllers.values()))).zookeeper
     is_finalising = can_finalise and cluster.shared.migrate.finalise == cluster.name
     if needs_zookeeper(_configured(cluster, inspected), is_finalising):
         raise OperationError(
@@ -96,7 +96,7 @@ def standing(cluster: Cluster, serves: Callable[[], bool] = lambda: True) -> Sta
         *_unsettled(CONTROLLER.life, host_site.controllers),
         *_unsettled(KAFKA.life, host_site.brokers),
     ]
-    ask = parts.ensemble(cluster, node).ask_command("look")
+    ask = role_inputs.ensemble(cluster, node).ask_command("look")
     return Standing(
         name=cluster.name,
         phase=cluster.phase,

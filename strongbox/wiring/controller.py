@@ -13,7 +13,7 @@ from strongbox.roles.controller.settings import ControllerSettings, decided_by
 from strongbox.roles.migration.plan import Phase
 from strongbox.roles.tls.certificates import Store
 from strongbox.roles.tls.pki import profiles
-from strongbox.site import parts
+from strongbox.wiring import role_inputs
 
 unit, life = USER, CONTROLLER
 
@@ -25,13 +25,13 @@ def _store(node: Node) -> str:
 def host(cluster: Cluster, node: Node) -> ControllerHost:
     """Return the controller role's input for one host."""
     settings = _settings(node)
-    quorum = parts.quorum(cluster, node, _store(node), settings.id)
+    quorum = role_inputs.quorum(cluster, node, _store(node), settings.id)
     assert quorum is not None
     return ControllerHost(
-        **parts.java_host(cluster, node, Layout(node.common.base_dir)),
+        **role_inputs.java_host(cluster, node, Layout(node.common.base_dir)),
         quorum=quorum,
         declared=[_settings(item).id for item in cluster.controllers.values()],
-        ensemble=parts.ensemble(cluster, node) if cluster.phase < Phase.FINAL else None,
+        ensemble=role_inputs.ensemble(cluster, node) if cluster.phase < Phase.FINAL else None,
         **_of_brokers(cluster),
     )
 
@@ -55,7 +55,7 @@ def stores(cluster: Cluster, node: Node) -> Mapping[str, Store]:
         return own
     # During a migration to KRaft, controllers write to the brokers' znodes.
     client = Store(profiles.broker_zookeeper_client(cluster.name))
-    return own | {parts.as_zookeeper_client(node): client}
+    return own | {role_inputs.as_zookeeper_client(node): client}
 
 
 def _settings(node: Node) -> ControllerSettings:

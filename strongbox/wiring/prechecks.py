@@ -12,8 +12,8 @@ from pyinfra.context import ctx_host
 from strongbox.engine.operations import in_run, once
 from strongbox.inventory.cluster import Cluster
 from strongbox.roles.volumes.operations import refuse_while_locked
-from strongbox.site import key_exchange
-from strongbox.site.hosts import site
+from strongbox.wiring import key_exchange
+from strongbox.wiring.hosts import site
 
 _UNCHANGED = "Nothing was changed."
 

@@ -12,7 +12,7 @@ from strongbox.roles.tls.pki import profiles
 from strongbox.roles.zookeeper import files
 from strongbox.roles.zookeeper.files import Layout, ZookeeperHost
 from strongbox.roles.zookeeper.operations import ZOOKEEPER
-from strongbox.site import parts
+from strongbox.wiring import role_inputs
 
 unit, life = files.USER, ZOOKEEPER
 
@@ -34,9 +34,9 @@ def _members(cluster: Cluster) -> Mapping[int, str]:
 def host(cluster: Cluster, node: Node) -> ZookeeperHost:
     """Return the zookeeper role's input for one server."""
     return ZookeeperHost(
-        **parts.java_host(cluster, node, Layout(node.common.base_dir)),
+        **role_inputs.java_host(cluster, node, Layout(node.common.base_dir)),
         members=_members(cluster),
-        store=parts.store(node, _store(node)),
+        store=role_inputs.store(node, _store(node)),
     )
 
 

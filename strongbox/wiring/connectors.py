@@ -29,9 +29,9 @@ from strongbox.roles.tls.operations import keyring
 from strongbox.roles.tls.pki import issued_certificates
 from strongbox.roles.tls.pki.manifest import Manifest
 from strongbox.roles.tls.pki.profiles import AuthorityName
-from strongbox.site import parts
-from strongbox.site.messages import ApplicationMessages, record_signing_key
 from strongbox.system.archive import ArchiveError, resolve
+from strongbox.wiring import role_inputs
+from strongbox.wiring.messages import ApplicationMessages, record_signing_key
 
 
 def worker(cluster: Cluster, node: Node) -> Worker:
@@ -72,7 +72,7 @@ def converter(cluster: Cluster, node: Node) -> Converter | None:
         return None
     if any(item.has_converter for item in plugins(cluster).values()):
         return None
-    return Converter(node.common.java, parts.archive(node).libs)
+    return Converter(node.common.java, role_inputs.archive(node).libs)
 
 
 def plugin_problems(cluster: Cluster) -> list[str]:
@@ -141,7 +141,7 @@ def place(cluster: Cluster) -> Workers:
     node = cluster.nodes[name]
 
     def stores(connector: str) -> tuple[str, str]:
-        store_paths = parts.store(node, first.store(f"connector-{connector}"))
+        store_paths = role_inputs.store(node, first.store(f"connector-{connector}"))
         return store_paths.keystore, store_paths.truststore
 
     names = {

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from strongbox.inventory.cluster import Cluster
 from strongbox.roles.audit.role import Audit
-from strongbox.site.hosts import site
+from strongbox.wiring.hosts import site
 
 
 def folders(cluster: Cluster) -> dict[str, list[str]]:

@@ -36,7 +36,7 @@ from strongbox.services.host.key_exchange import Clients, Process
 from strongbox.services.key_exchange_plan import Listeners, Peer
 
 if TYPE_CHECKING:
-    from strongbox.site.hosts import HostSite
+    from strongbox.wiring.hosts import HostSite
 
 INTERNAL, CLIENT = "internal", "client"
 

@@ -35,7 +35,7 @@ from strongbox.roles.tls.pki.authority import AuthorityError
 from strongbox.roles.tls.pki.keystores import pem_truststore
 from strongbox.roles.tls.store_state import spread
 from strongbox.roles.volumes import scripts
-from strongbox.site.hosts import PARTS, HostSite, site
+from strongbox.wiring.hosts import PARTS, HostSite, site
 
 ACCEPTED = Check(
     "settings.accepted",

@@ -13,7 +13,7 @@ from strongbox.roles.kafka.settings import Entrance, KafkaSettings
 from strongbox.roles.migration.plan import Phase
 from strongbox.roles.tls.certificates import Store
 from strongbox.roles.tls.pki import profiles
-from strongbox.site import parts
+from strongbox.wiring import role_inputs
 
 unit, life = USER, KAFKA
 
@@ -24,27 +24,27 @@ def host(cluster: Cluster, node: Node) -> BrokerHost:
     base_dir, disks = node.common.base_dir, node.volumes
     layout = Layout(base_dir)
     volumes = [disks.mount_point(name, base_dir) for name in disks.data_volumes]
-    quorum = parts.quorum(cluster, node, f"{layout.tls}/internal", node.kafka.broker_id)
+    quorum = role_inputs.quorum(cluster, node, f"{layout.tls}/internal", node.kafka.broker_id)
     phase, joins = cluster.phase, node.kafka.joins if node.kafka.with_others else None
     others = joins.brokers.values() if joins else ()
     return BrokerHost(
-        **parts.java_host(cluster, node, layout, *(f"{mount}/kafka" for mount in volumes)),
-        brokers=[*parts.addresses(cluster, "kafka", "asked_port"), *others],
+        **role_inputs.java_host(cluster, node, layout, *(f"{mount}/kafka" for mount in volumes)),
+        brokers=[*role_inputs.addresses(cluster, "kafka", "asked_port"), *others],
         stores=Stores(
-            internal=parts.store(node, f"{layout.tls}/internal"),
-            client=parts.store(node, f"{layout.tls}/client"),
+            internal=role_inputs.store(node, f"{layout.tls}/internal"),
+            client=role_inputs.store(node, f"{layout.tls}/client"),
             added={
-                item.name: parts.store(node, f"{layout.tls}/{item.store}")
+                item.name: role_inputs.store(node, f"{layout.tls}/{item.store}")
                 for item in node.kafka.entrances[1:]
             },
         ),
-        release=parts.release(node),
+        release=role_inputs.release(node),
         data_volumes=volumes,
         quorum=quorum if phase >= Phase.HYBRID else None,
-        ensemble=parts.ensemble(cluster, node) if phase <= Phase.HYBRID else None,
+        ensemble=role_inputs.ensemble(cluster, node) if phase <= Phase.HYBRID else None,
         has_controllers=quorum is not None,
-        authorities=parts.issuers,
-        faults=faults(parts.archive(node)),
+        authorities=role_inputs.issuers,
+        faults=faults(role_inputs.archive(node)),
     )
 
 
@@ -64,7 +64,7 @@ def stores(cluster: Cluster, node: Node) -> Mapping[str, Store]:
         for item in settings.entrances
     }
     zookeeper = {
-        parts.as_zookeeper_client(node): Store(
+        role_inputs.as_zookeeper_client(node): Store(
             profiles.broker_zookeeper_client(cluster.name), shown_as="zookeeper"
         )
     } if cluster.zookeepers else {}  # fmt: skip

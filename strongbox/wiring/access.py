@@ -14,7 +14,7 @@ from strongbox.roles.access.settings import Application
 from strongbox.roles.connect.files import PRINCIPAL, rights
 from strongbox.roles.kafka.commands import question
 from strongbox.services.kafka_node import CONTROLLER_PRINCIPAL
-from strongbox.site.hosts import site
+from strongbox.wiring.hosts import site
 
 
 def questions(cluster: Cluster) -> dict[str, str]:

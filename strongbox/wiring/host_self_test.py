@@ -27,8 +27,8 @@ from strongbox.roles.volumes.host.volumes import FORMAT, KEY, STORE_TOKEN
 from strongbox.roles.volumes.pin import DECLARED
 from strongbox.services import jvm
 from strongbox.services.java_service import templates
-from strongbox.site.host import journal_query
-from strongbox.site.hosts import HostSite
+from strongbox.wiring.host import journal_query
+from strongbox.wiring.hosts import HostSite
 
 #: Programs that none of our packages installs, and that a minimal image may lack.
 REQUIRED = ("awk", "base64", "find", "grep", "sed", "setpriv", "sha256sum", "stdbuf", "tar")
