@@ -2,7 +2,7 @@
 
 from pyinfra import config
 
-from strongbox.running import preflight
+from strongbox.runtime import preflight
 
 config.REQUIRE_PYINFRA_VERSION = "~=3.10"
 config.SUDO = True

@@ -19,7 +19,7 @@ from lab.nspawn import Nspawn
 from lab.state import MOST_DATA_DISKS, Host, Lab, LabError, Plan, console_lines, plan_hosts
 from lab.uml import Uml
 from strongbox.operator_io import atomic_write
-from strongbox.running.lines import counted
+from strongbox.runtime.output_format import counted
 
 # A host that says nothing for so long while it boots hangs; how long it takes is the machine's.
 SILENT_S = 240.0

@@ -45,8 +45,8 @@ from strongbox.roles.tls.pki import authority, ca_lifecycle, keystores, passphra
 from strongbox.roles.tls.pki.profiles import AuthorityName
 from strongbox.roles.tls.settings import TlsSettings
 from strongbox.running import drift as drifting
-from strongbox.running.lines import counted, step
-from strongbox.running.process import no_core_dumps
+from strongbox.runtime.output_format import counted, step
+from strongbox.runtime.process_security import no_core_dumps
 
 
 def _tell_version(context: click.Context, _: click.Parameter, asked: bool) -> None:

@@ -13,7 +13,7 @@ from strongbox.roles.kafka.settings import KafkaSettings
 from strongbox.roles.moves.settings import MoveSettings
 from strongbox.running import adopt as adopting
 from strongbox.running.joining import classes, declared, exposed, in_the_way
-from strongbox.running.lines import counted, duration
+from strongbox.runtime.output_format import counted, duration
 
 _NEW = 3  # for the estimate of the takeover's duration
 _COPIES = KafkaSettings.model_fields["default_replication_factor"].default

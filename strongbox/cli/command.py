@@ -18,7 +18,7 @@ from strongbox.inventory.loader import read_cluster
 from strongbox.operator_io.errors import OperatorError
 from strongbox.roles.custody.protocol import CustodyError
 from strongbox.roles.evidence.report import visible
-from strongbox.running.process import take_passphrase
+from strongbox.runtime.process_security import take_passphrase
 
 IN_STEP, COULD_NOT_TELL, DRIFTED = 0, 1, 2
 _INVENTORY = "strongbox.inventory"

@@ -11,7 +11,7 @@ Examples:
 
 from strongbox.engine.operations import once
 from strongbox.roles.access.deploy import declare, restore_revocations
-from strongbox.running.session import begin
+from strongbox.runtime.session import begin
 from strongbox.wiring.access import questions, revocations, wanted
 
 

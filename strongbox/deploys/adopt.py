@@ -19,7 +19,7 @@ from strongbox.inventory.cluster import Cluster, in_phase
 from strongbox.roles.adoption.plan import Phase, goal
 from strongbox.roles.controller import deploy as controller
 from strongbox.roles.moves.deploy import forget, move, reach
-from strongbox.running.session import begin
+from strongbox.runtime.session import begin
 from strongbox.services.lifecycle import next_phase
 from strongbox.wiring import site as declared
 from strongbox.wiring.access import questions

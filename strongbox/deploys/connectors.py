@@ -10,7 +10,7 @@ Example:
 
 from strongbox.roles.connect.files import USER
 from strongbox.roles.connectors.deploy import declare
-from strongbox.running.session import begin
+from strongbox.runtime.session import begin
 from strongbox.wiring import site
 from strongbox.wiring.connectors import questions, read
 

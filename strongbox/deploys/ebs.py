@@ -9,7 +9,7 @@ Example:
 """
 
 from strongbox.roles.ebs.deploy import provision
-from strongbox.running.session import begin
+from strongbox.runtime.session import begin
 from strongbox.wiring import ebs_hosts
 
 

@@ -15,7 +15,7 @@ from pyinfra import host
 from strongbox.roles.ebs.deploy import reencrypt
 from strongbox.roles.ebs.operations import Service
 from strongbox.roles.kafka.operations import KAFKA, come_up, gate, in_sync_command
-from strongbox.running.session import begin
+from strongbox.runtime.session import begin
 from strongbox.wiring import ebs_hosts, site
 
 

@@ -11,7 +11,7 @@ Example:
 from pyinfra import host
 
 from strongbox.roles.hardening import deploy as hardening
-from strongbox.running.session import begin
+from strongbox.runtime.session import begin
 from strongbox.wiring import hardened, spared
 
 

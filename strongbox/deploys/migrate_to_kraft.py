@@ -20,7 +20,7 @@ from strongbox.roles.controller import deploy as controller
 from strongbox.roles.kafka import deploy as kafka
 from strongbox.roles.migration import deploy as migration
 from strongbox.roles.migration.plan import Phase
-from strongbox.running.session import begin
+from strongbox.runtime.session import begin
 from strongbox.wiring import site as declared
 from strongbox.wiring.migration import standing
 

@@ -11,7 +11,7 @@ Examples:
 
 from strongbox.engine.operations import once
 from strongbox.roles.moves.deploy import move
-from strongbox.running.session import begin
+from strongbox.runtime.session import begin
 from strongbox.wiring.access import questions
 from strongbox.wiring.moves import wanted
 

@@ -22,7 +22,7 @@ from strongbox.roles.patches.operations import PatchedHost, patch, patched, patc
 from strongbox.roles.volumes import deploy as volumes
 from strongbox.roles.volumes.keys.operations import opened_again
 from strongbox.roles.volumes.operations import mounted_volumes
-from strongbox.running.session import begin
+from strongbox.runtime.session import begin
 from strongbox.services.lifecycle import start, turn_by_turn
 from strongbox.services.restart_rounds import Rounds
 from strongbox.wiring import HostSite, in_turn, site, spared

@@ -10,7 +10,7 @@ Example:
 
 from strongbox.engine.operations import once
 from strongbox.roles.evidence import deploy
-from strongbox.running.session import begin
+from strongbox.runtime.session import begin
 from strongbox.wiring.evidence import crashing, evidence
 
 

@@ -21,7 +21,7 @@ from strongbox.roles.tls.rotation import recovery
 from strongbox.roles.tls.rotation.participants import Fleet
 from strongbox.roles.tls.rotation.plan import Step
 from strongbox.roles.zookeeper import deploy as zookeeper
-from strongbox.running.session import begin
+from strongbox.runtime.session import begin
 from strongbox.wiring import HostSite, fleet, site
 
 

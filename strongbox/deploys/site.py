@@ -27,7 +27,7 @@ from strongbox.roles.volumes.boot import deploy as boot
 from strongbox.roles.volumes.keys import deploy as keys
 from strongbox.roles.volumes.operations import being_set_up
 from strongbox.roles.zookeeper import deploy as zookeeper
-from strongbox.running.session import begin
+from strongbox.runtime.session import begin
 from strongbox.wiring import site as declared
 from strongbox.wiring.access import of_workers, questions, revocations
 from strongbox.wiring.host_self_test import try_new_host

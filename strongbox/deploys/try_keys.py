@@ -9,7 +9,7 @@ Example:
 """
 
 from strongbox.roles.volumes.keys import deploy as keys
-from strongbox.running.session import begin
+from strongbox.runtime.session import begin
 from strongbox.wiring import volume_keys
 
 

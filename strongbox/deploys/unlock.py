@@ -17,7 +17,7 @@ from strongbox.roles.controller import deploy as controller
 from strongbox.roles.kafka import deploy as kafka
 from strongbox.roles.volumes import deploy as volumes
 from strongbox.roles.zookeeper import deploy as zookeeper
-from strongbox.running.session import begin
+from strongbox.runtime.session import begin
 from strongbox.wiring import HostSite
 from strongbox.wiring import site as declared
 

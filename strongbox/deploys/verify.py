@@ -14,7 +14,7 @@ from strongbox.engine.fact_cache import expect
 from strongbox.engine.operations import in_run, once
 from strongbox.engine.session import begin_looking
 from strongbox.roles.evidence import deploy
-from strongbox.running.session import cluster
+from strongbox.runtime.session import cluster
 from strongbox.wiring.evidence import evidence
 from strongbox.wiring.hosts import site
 

@@ -59,7 +59,7 @@ class SessionError(PyinfraError):
 
 @dataclass(frozen=True)
 class RunOptions:
-    """The run's command-line options, set by `strongbox.running.preflight` before connecting.
+    """The run's command-line options, set by `strongbox.runtime.preflight` before connecting.
 
     ``absent`` are the hosts that are down and left out.
     """
@@ -102,7 +102,7 @@ def _opened(channel: Callable[..., Any], *arguments: Any, **options: Any) -> Any
 def options() -> RunOptions:
     """Return the run's command-line options.
 
-    :raises SessionError: if the hooks of `strongbox.running.preflight` are not installed.
+    :raises SessionError: if the hooks of `strongbox.runtime.preflight` are not installed.
     """
     run_options = getattr(state, "strongbox_options", None)
     if not isinstance(run_options, RunOptions):
@@ -129,7 +129,7 @@ def begin_looking() -> dict[str, str]:
     """Begin a deploy that only reports on hosts, and tolerates those that cannot be inspected.
 
     :return: the reason for each host of the run that cannot be inspected, by name.
-    :raises SessionError: if the hooks of `strongbox.running.preflight` are not installed.
+    :raises SessionError: if the hooks of `strongbox.runtime.preflight` are not installed.
     """
     return once("session", _begin_looking)
 

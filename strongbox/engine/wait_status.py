@@ -1,4 +1,4 @@
-"""Records what a run is waiting for on each host. `strongbox.running.waits` prints it."""
+"""Records what a run is waiting for on each host. `strongbox.runtime.wait_reporter` prints it."""
 
 from __future__ import annotations
 

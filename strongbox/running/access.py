@@ -24,7 +24,7 @@ from strongbox.roles.kafka.facts import runs_kafka_3_question
 from strongbox.roles.kafka.settings import KafkaSettings
 from strongbox.roles.tls.pki import issued_certificates
 from strongbox.roles.tls.pki.issued_certificates import Identity
-from strongbox.running.hosts import Hosts, Unanswered, opened
+from strongbox.runtime.adhoc_queries import Hosts, Unanswered, opened
 from strongbox.services.kafka_node import BROKER_PRINCIPAL
 from strongbox.wiring.access import noting, questions, super_users
 from strongbox.wiring.hosts import site

@@ -13,7 +13,7 @@ import pyinfra_cli  # noqa: F401
 from strongbox.engine.fact_cache import question
 from strongbox.roles.audit.host.chain import Checked, Checkpoints
 from strongbox.roles.audit.host.search import Found, Wanted, check_folders, search
-from strongbox.running.hosts import Unanswered, opened
+from strongbox.runtime.adhoc_queries import Unanswered, opened
 from strongbox.wiring.audit import folders, idle
 
 T = TypeVar("T", Found, Checked)

@@ -24,7 +24,7 @@ from strongbox.roles.tls.facts import (
 from strongbox.roles.tls.pki import authority, external_ca, issued_certificates
 from strongbox.roles.tls.pki.authority import Authorities
 from strongbox.roles.tls.store_state import spread, strangers
-from strongbox.running.hosts import Unanswered, opened
+from strongbox.runtime.adhoc_queries import Unanswered, opened
 from strongbox.wiring import fleet
 
 #: A host's stores, and the certificates that its ports present. None if they could not be read.

@@ -10,7 +10,7 @@ from strongbox.engine.operations import ask_program
 from strongbox.engine.settings import SettingsError
 from strongbox.operator_io.errors import OperatorError
 from strongbox.roles.connectors.operations import command
-from strongbox.running.hosts import Unanswered, opened
+from strongbox.runtime.adhoc_queries import Unanswered, opened
 from strongbox.wiring.connectors import questions
 
 

@@ -15,9 +15,9 @@ from typing import NoReturn
 
 from strongbox.engine.settings import SettingsError
 from strongbox.inventory.loader import read_cluster
-from strongbox.running.lines import duration
-from strongbox.running.process import end, take_passphrase
-from strongbox.running.terminal import progress
+from strongbox.runtime.output_format import duration
+from strongbox.runtime.process_security import end, take_passphrase
+from strongbox.runtime.terminal import progress
 
 _TICK_S = 1.0
 # pyinfra prints this before it loads config.py, which replaces its output.

@@ -25,7 +25,7 @@ from strongbox.roles.kafka.external_principals import Application
 from strongbox.roles.kafka.scram_passwords import User
 from strongbox.roles.tls.pki import issued_certificates
 from strongbox.running.access import from_any
-from strongbox.running.hosts import Hosts, Unanswered, opened
+from strongbox.runtime.adhoc_queries import Hosts, Unanswered, opened
 from strongbox.wiring.access import questions, super_user_probes
 from strongbox.wiring.access import revocations as declared_revocations
 from strongbox.wiring.role_inputs import outside, users_of

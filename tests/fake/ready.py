@@ -14,11 +14,11 @@ from pathlib import Path
 
 import pyinfra_cli.main
 import pyrage
+import strongbox.running.preflight
 from botocore import session
 from pyinfra.api import arguments, connectors
 
 import strongbox.cli
-import strongbox.running.preflight
 from strongbox.deploys import site  # noqa: F401 - what it imports, most deploys do
 from strongbox.engine import bundler
 from strongbox.engine.settings import SettingsError
@@ -26,7 +26,7 @@ from strongbox.inventory.loader import read_cluster
 from strongbox.roles.ebs import aws_client
 from strongbox.roles.kafka import files as kafka
 from strongbox.roles.zookeeper import files as zookeeper
-from strongbox.running.process import end
+from strongbox.runtime.process_security import end
 from strongbox.services import lifecycle
 from strongbox.wiring import role_inputs
 from tests.unit.tls_support import FastAge

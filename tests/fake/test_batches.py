@@ -13,7 +13,7 @@ BEGIN = "from tests.fake.simulated_cluster import install\ninstall()\n"
 ROLL = """\
 from pyinfra import host
 from strongbox.roles.kafka import deploy as kafka
-from strongbox.running.session import begin
+from strongbox.runtime.session import begin
 from strongbox.wiring import site
 
 kafka.roll(site(begin(), host.name).brokers, lambda _: False, lambda _: True)

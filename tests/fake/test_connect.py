@@ -10,7 +10,7 @@ from tests.unit.test_connectors_plugins import JAR, KAFKA, MOVED
 
 ALLOW = """\
 from strongbox.roles.access.deploy import allow
-from strongbox.running.session import begin
+from strongbox.runtime.session import begin
 from strongbox.wiring.access import of_workers, questions
 
 cluster = begin()
@@ -42,7 +42,7 @@ def test_rights_that_cannot_be_compared_yet_are_still_planned(inventory, pyinfra
 CHECK = """\
 from pyinfra import host
 from strongbox.roles.connectors.role import Connectors
-from strongbox.running.session import begin
+from strongbox.runtime.session import begin
 from strongbox.wiring import site
 
 for check in site(begin(), host.name).part(Connectors).obstacles:

@@ -18,7 +18,7 @@ DEPLOY = """\
 from pyinfra import host
 from strongbox.roles.metrics.role import Metrics
 from strongbox.roles.tls.deploy import distribute_stores
-from strongbox.running.session import begin
+from strongbox.runtime.session import begin
 from strongbox.wiring import site
 here = site(begin(), host.name)
 distribute_stores(here.certificates)

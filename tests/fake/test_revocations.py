@@ -19,7 +19,7 @@ FAILS = {"success": False, "stderr": "asked to change ACLs"}
 # The step of deploys/site.py, which recorded hosts cannot run to its end.
 STEP = """\
 from strongbox.roles.access.deploy import restore_revocations
-from strongbox.running.session import begin
+from strongbox.runtime.session import begin
 from strongbox.wiring.access import questions, revocations
 cluster = begin()
 restore_revocations(revocations(cluster), questions(cluster))

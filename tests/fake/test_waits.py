@@ -23,10 +23,10 @@ from pyinfra.facts.server import Command
 from strongbox.services.lifecycle import patiently
 from strongbox.services.systemd import renewed_command, start_commands
 from strongbox.engine.session import begin
-from strongbox.running import output
+from strongbox.runtime import output
 
 if waits := getattr(output, "waits", None):
-    waits.FIRST_S, waits.WORK_S = 0, 0.5
+    wait_reporter.FIRST_S, wait_reporter.WORK_S = 0, 0.5
 
 def is_silent():
     return b"kafka2: waiting" not in Path(os.environ["SEEN"]).read_bytes()
@@ -101,16 +101,16 @@ STAGGERED = """
 from types import SimpleNamespace
 from pyinfra import host
 from strongbox.engine.wait_status import Wait
-from strongbox.running import waits
+from strongbox.runtime import wait_reporter
 
 if host.name == "@fake/kafka1":
-    before, reporter = (waits.WAITS, waits.time), waits.Waits()
-    waits.WAITS = [Wait(f"k{second}", "Kafka", began=second) for second in range(6)]
+    before, reporter = (wait_reporter.WAITS, wait_reporter.time), wait_reporter.Waits()
+    wait_reporter.WAITS = [Wait(f"k{second}", "Kafka", began=second) for second in range(6)]
     for second in range(20):
-        waits.time = SimpleNamespace(monotonic=lambda at=second: at)
-        for line in waits.described(reporter.due(with_work=False)):
+        wait_reporter.time = SimpleNamespace(monotonic=lambda at=second: at)
+        for line in wait_reporter.described(reporter.due(with_work=False)):
             print(line)
-    waits.WAITS, waits.time = before
+    wait_reporter.WAITS, wait_reporter.time = before
 """
 
 

@@ -4,7 +4,7 @@ from pathlib import Path
 
 import pytest
 
-from strongbox.running import asked
+from strongbox.runtime import command_line
 
 PROJECT = Path(__file__).parents[2]
 WITH_RULES = ("prove", "rotate_certs", "unlock", "verify")
@@ -16,15 +16,15 @@ ALL, COPIED = (
 
 @pytest.mark.parametrize("name", ALL)
 def test_by_name_and_by_a_file_that_calls_it(name):
-    assert asked.deploys([f"strongbox.deploys.{name}"]) == [name]
-    assert asked.deploys([f"strongbox.deploys.{name}", "more=1"]) == [name]
-    assert asked.deploys([str(PROJECT / f"deploys/{name}.py")]) == [name]
+    assert command_line.deploys([f"strongbox.deploys.{name}"]) == [name]
+    assert command_line.deploys([f"strongbox.deploys.{name}", "more=1"]) == [name]
+    assert command_line.deploys([str(PROJECT / f"deploys/{name}.py")]) == [name]
 
 
 @pytest.mark.parametrize("name", COPIED)
 def test_copies_of_the_code(name):
     for folder in ("tests/data/released/deploys", "strongbox/deploys"):
-        known = asked.deploys([str(PROJECT / folder / f"{name}.py")])
+        known = command_line.deploys([str(PROJECT / folder / f"{name}.py")])
         assert known == ([name] if name in WITH_RULES else [""]), folder
 
 
@@ -38,20 +38,20 @@ def test_copies_of_the_code(name):
 )
 def test_other_ways_to_import(text, tmp_path):
     (tmp_path / "ours.py").write_text(text)
-    assert asked.deploys([str(tmp_path / "ours.py")]) == ["rotate_certs"]
+    assert command_line.deploys([str(tmp_path / "ours.py")]) == ["rotate_certs"]
     for name in ("strongbox.deploys:rotate_certs", "strongbox.deploys.rotate_certs.rotate_certs"):
-        assert asked.deploys([name]) == ["rotate_certs"]
+        assert command_line.deploys([name]) == ["rotate_certs"]
 
 
 def test_what_only_shares_a_word_is_no_copy(tmp_path):
     (tmp_path / "ours.py").write_text("from strongbox.wiring import fleet\nfleet(None)")
-    assert asked.deploys([str(tmp_path / "ours.py")]) == [""]
+    assert command_line.deploys([str(tmp_path / "ours.py")]) == [""]
 
 
 def test_a_command_reads_no_file(tmp_path):
     """Its words are for the hosts."""
     (tmp_path / "x.py").write_text("from strongbox.deploys import verify")
-    assert asked.deploys(["exec", "--", "cat", str(tmp_path / "x.py")]) == [""]
+    assert command_line.deploys(["exec", "--", "cat", str(tmp_path / "x.py")]) == [""]
 
 
 def test_several_and_others(tmp_path):
@@ -62,7 +62,7 @@ def test_several_and_others(tmp_path):
     broken = tmp_path / "broken.py"
     broken.write_text("def (")
     words = [str(item) for item in (both, other, broken, tmp_path / "none.py")]
-    assert asked.deploys(words) == ["site", "verify", "", "", ""]
+    assert command_line.deploys(words) == ["site", "verify", "", "", ""]
 
 
 @pytest.mark.parametrize(
@@ -77,4 +77,4 @@ def test_several_and_others(tmp_path):
     ],
 )
 def test_a_command_is_no_deploy(words, is_deploy):
-    assert asked.is_deploy(words) is is_deploy
+    assert command_line.is_deploy(words) is is_deploy

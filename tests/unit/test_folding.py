@@ -6,8 +6,8 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from strongbox.running import lines
-from strongbox.running.folding import folded
+from strongbox.runtime import output_format
+from strongbox.runtime.host_ranges import folded
 from tests.examples import examples
 
 MANY = [f"kafka{number}" for number in range(27, 0, -1)]
@@ -46,6 +46,8 @@ def test_ranges_stand_for_exactly_the_names(series):
 
 
 def test_steps_waits_and_failures_fold_their_hosts():
-    assert lines.step("Start", MANY, {}, [*MANY, "zk1"]) == "Start [kafka1..27]"
-    assert lines.waiting(MANY, "Kafka", 7) == "kafka1..27: waiting for Kafka (7 s)"
-    assert next(lines.failures("Start", dict.fromkeys(MANY, ()))) == "kafka1..27 failed: Start"
+    assert output_format.step("Start", MANY, {}, [*MANY, "zk1"]) == "Start [kafka1..27]"
+    assert output_format.waiting(MANY, "Kafka", 7) == "kafka1..27: waiting for Kafka (7 s)"
+    assert (
+        next(output_format.failures("Start", dict.fromkeys(MANY, ()))) == "kafka1..27 failed: Start"
+    )

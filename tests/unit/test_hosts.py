@@ -7,7 +7,7 @@ from pathlib import Path
 # In a process of its own, as pyinfra replaces parts of Python.
 ASK = """
 from types import SimpleNamespace
-from strongbox.running.hosts import Hosts, Unanswered
+from strongbox.runtime.adhoc_queries import Hosts, Unanswered
 from paramiko import SSHException
 
 def lose(host):

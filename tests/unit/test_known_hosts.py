@@ -6,7 +6,7 @@ import pytest
 from paramiko import SSHException
 from paramiko.hostkeys import HostKeyEntry
 
-from strongbox.running.known_hosts import read
+from strongbox.runtime.ssh.known_hosts import read
 
 A = "ssh-ed25519 AAAAC3NzaC1lZDI1NTE5AAAAIIzZ0voyysx1RdIbd8foGyT3ByMUCqTu6iXQCDGDPP5I"
 B = "ssh-ed25519 AAAAC3NzaC1lZDI1NTE5AAAAIJXrySH7jpQDzINzBQH5SuzifeZ1cKz/6vlCE8tRu46+"

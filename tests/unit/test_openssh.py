@@ -15,8 +15,9 @@ import pytest
 from cryptography.hazmat.primitives import serialization
 from cryptography.hazmat.primitives.asymmetric import dsa
 
-from strongbox.running import known_hosts, openssh
-from strongbox.running.openssh import Client
+from strongbox.runtime.ssh import client as ssh_client
+from strongbox.runtime.ssh import known_hosts
+from strongbox.runtime.ssh.client import Client
 
 
 @pytest.fixture(autouse=True)
@@ -142,7 +143,7 @@ def test_an_agent_hands_out_the_named_key_first(home, monkeypatch):
     process = int(agent.stdout.partition("SSH_AGENT_PID=")[2].partition(";")[0])
     try:
         monkeypatch.setenv("SSH_AUTH_SOCK", str(home / "agent"))
-        openssh.install()
+        ssh_client.install()
         keys = [new_key(home, "a"), new_key(home, "b"), new_key(home, "c", "rsa")]
         certificate = sign(home, "c")
         subprocess.run(["ssh-add", "-q", *keys], check=True)
@@ -257,7 +258,7 @@ def test_a_host_behind_two_jump_hosts(home, servers):
 
 
 def test_an_unknown_host_key_is_refused_with_the_file_that_was_read(home, servers, monkeypatch):
-    monkeypatch.setattr(openssh.ssh_client, "get_host_keys", known_hosts.read)
+    monkeypatch.setattr(ssh_client.ssh_client, "get_host_keys", known_hosts.read)
     configure(home, "")
     with pytest.raises(paramiko.SSHException, match="No host key for") as caught:
         connect(home, servers[0].port)
@@ -323,7 +324,7 @@ def test_what_a_command_started_ends_with_it(home, interrupted):
         with (home / "open").open("rb", buffering=0) as reader:
             assert reader.read(1)
             while interrupted and not select.select([reader], [], [], 0.1)[0]:
-                openssh.stop()
+                ssh_client.stop()
             assert select.select([reader], [], [], 20)[0]
             assert not reader.read(1)  # nobody has it open
         with pytest.raises(

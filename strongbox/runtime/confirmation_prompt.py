@@ -12,7 +12,7 @@ from pyinfra.api.exceptions import PyinfraError
 
 from strongbox.engine.operations import stop_run
 from strongbox.operator_io.confirmation import before_change, require_confirmation
-from strongbox.running.terminal import say
+from strongbox.runtime.terminal import say
 
 _NO_INPUT = (
     "there is no input to confirm with, so nothing was changed: use -y to apply without "

@@ -31,8 +31,8 @@ from pyinfra_cli import exceptions, log, prints
 
 from strongbox import version
 from strongbox.engine.session import changed_by
-from strongbox.running import asked, confirming, lines, waits
-from strongbox.running.terminal import (
+from strongbox.runtime import command_line, confirmation_prompt, output_format, wait_reporter
+from strongbox.runtime.terminal import (
     columns,
     drop_unread,
     progress,
@@ -66,7 +66,7 @@ def install() -> Output | None:
     """
     context = click.get_current_context(silent=True)
     options = context.params if context else {}
-    if not asked.is_deploy(options.get("operations") or ()):
+    if not command_line.is_deploy(options.get("operations") or ()):
         return None
     if not all(hasattr(module, name) for module, name in _NEEDED):
         return None
@@ -127,7 +127,7 @@ class Output(BaseStateCallback, logging.Handler):
         # `passed`, and are repeated at the end.
         self.warnings: list[str] = []
         self.passed: list[str] = []
-        self.waits = waits.Waits()
+        self.waits = wait_reporter.Waits()
 
     def begin(self) -> None:
         """Start tracking waits and print the run's heading. Call it once all hosts are
@@ -137,7 +137,7 @@ class Output(BaseStateCallback, logging.Handler):
         if self.options["json_output"]:
             return
         deploys = ", ".join(self.options["operations"])
-        hosts = lines.counted(len(self._everyone()), "host")
+        hosts = output_format.counted(len(self._everyone()), "host")
         say(f"{deploys} on {hosts}, by strongbox {version.running()}")
 
     def emit(self, record: logging.LogRecord) -> None:
@@ -165,13 +165,13 @@ class Output(BaseStateCallback, logging.Handler):
             is_follow_up = record.funcName == "log_error_or_warning"
             for error_lines in (store.setdefault(name, []) for store in error_stores):
                 if not (is_follow_up and error_lines):
-                    error_lines.append(lines.brief(text))
+                    error_lines.append(output_format.brief(text))
             if _is_lost(state.inventory.get_host(name)):
-                self.causes[name].append(lines.LOST)
+                self.causes[name].append(output_format.LOST)
             if len(error_stores) > 1:
                 return
         if record.levelno >= logging.WARNING:
-            text = lines.brief(text)
+            text = output_format.brief(text)
             message = f"{name}: {text}" if name and not text.startswith(f"{name}:") else text
             say(message, "red" if record.levelno >= logging.ERROR else "yellow")
             if state.is_executing:
@@ -186,7 +186,7 @@ class Output(BaseStateCallback, logging.Handler):
             self.announced.add((name, text))
         # A function command can take hours, so print its messages at once, unless they were
         # announced.
-        elif (name, lines.announced(text)) not in self.announced:
+        elif (name, output_format.announced(text)) not in self.announced:
             say(f"{name}: {text}" if name else text.removeprefix("--> "))
 
     def _speaker(self, message: str) -> tuple[str, str]:
@@ -222,10 +222,10 @@ class Output(BaseStateCallback, logging.Handler):
             self._count("would change")
         if not dry:
             if not self.changes:  # the steps still run, as some only check the cluster
-                confirming.ask_at_first_change(
+                confirmation_prompt.ask_at_first_change(
                     lambda: prints.pretty_op_name(state.op_meta[self.running])
                 )
-            elif refusal := confirming.declined():
+            elif refusal := confirmation_prompt.declined():
                 say(refusal)
                 sys.exit(1 if state.failed_hosts else 0)
             self.began, self.changes = time.monotonic(), 0
@@ -239,13 +239,13 @@ class Output(BaseStateCallback, logging.Handler):
         name = prints.pretty_op_name(state.op_meta[operation])
         details = self.details.pop(operation, {})
         reasons = self.reasons[operation]
-        if not lines.is_step(name) or not (changed or details or reasons):
+        if not output_format.is_step(name) or not (changed or details or reasons):
             return
         self.changes += bool(changed)
         self.passed += self.warnings
         self.warnings.clear()
-        say_folded(lines.step(name, {*changed, *details}, reasons, self._everyone()), name)
-        for line in lines.shared(details, self._everyone()):
+        say_folded(output_format.step(name, {*changed, *details}, reasons, self._everyone()), name)
+        for line in output_format.shared(details, self._everyone()):
             say(line, {"+": "green", "-": "red", "@": "cyan"}.get(line[:1]))
 
     def _everyone(self) -> list[str]:
@@ -253,15 +253,15 @@ class Output(BaseStateCallback, logging.Handler):
 
     def _steps(self) -> list[str]:
         names = map(prints.pretty_op_name, state.op_meta.values())
-        return [name for name in names if lines.is_step(name)]
+        return [name for name in names if output_format.is_step(name)]
 
     def _count(self, verb: str, seconds: float | None = None) -> None:
         hosts = len(self._everyone())
-        say(lines.outcome(self.changes, len(self._steps()), hosts, verb, seconds), "green")
+        say(output_format.outcome(self.changes, len(self._steps()), hosts, verb, seconds), "green")
 
     def operation_start(self, _state: Any, operation: str) -> None:  # type: ignore[override]
         self.running, self.step_began = operation, time.monotonic()
-        self.position += lines.is_step(prints.pretty_op_name(state.op_meta[operation]))
+        self.position += output_format.is_step(prints.pretty_op_name(state.op_meta[operation]))
 
     def operation_end(self, _state: Any, operation: str) -> None:  # type: ignore[override]
         """Print the finished step and its failures. Also called for a step that aborted the run."""
@@ -294,7 +294,7 @@ class Output(BaseStateCallback, logging.Handler):
     def failures(self) -> None:
         """Print the host failures that have occurred since the last call."""
         for operation, errors_by_host in self.errors.items():
-            for line in lines.failures(
+            for line in output_format.failures(
                 prints.pretty_op_name(state.op_meta[operation]), errors_by_host
             ):
                 say(line, "red")
@@ -331,7 +331,7 @@ class Output(BaseStateCallback, logging.Handler):
     def _ended(self, hosts: Iterable[str], what: str) -> str:
         """Return a message that says which `hosts` ended the run, why, and how to continue."""
         causes = {name: self.causes.get(name, ()) for name in hosts}
-        return lines.ended(causes, what, state.is_executing)
+        return output_format.ended(causes, what, state.is_executing)
 
     def count(self, stop: Any, _queue: Any) -> None:
         """Show the run's progress and waits every second until `stop` is set, in place of pyinfra's
@@ -341,7 +341,7 @@ class Output(BaseStateCallback, logging.Handler):
             if columns() and wants_progress():
                 progress(self._now())
             else:
-                due = waits.described(self.waits.due(with_work=wants_progress()))
+                due = wait_reporter.described(self.waits.due(with_work=wants_progress()))
                 if due and self.running and len(self.waits.left) > 1:
                     say(self._position())
                 for line in due:
@@ -349,11 +349,11 @@ class Output(BaseStateCallback, logging.Handler):
             stop.wait(timeout=_TICK_S)
 
     def _position(self) -> str:
-        return lines.position(self.position, len(self._steps()), len(self.waits.left))
+        return output_format.position(self.position, len(self._steps()), len(self.waits.left))
 
     def _now(self) -> str:
-        since = lines.duration(time.monotonic() - self.step_began)
-        waiting = "; ".join(waits.described(self.waits.current()))
+        since = output_format.duration(time.monotonic() - self.step_began)
+        waiting = "; ".join(wait_reporter.described(self.waits.current()))
         if not self.running:
             return waiting or f"inspecting hosts, {since}"
         step = self._position()

@@ -12,7 +12,7 @@ from pyinfra.api.state import BaseStateCallback
 from pyinfra_cli import prints
 
 from strongbox.engine.wait_status import WAITS, Wait
-from strongbox.running import lines
+from strongbox.runtime import output_format
 
 #: A wait is reported after this long, and again at this interval.
 FIRST_S, AGAIN_S = 5.0, 60.0
@@ -104,7 +104,7 @@ def described(waits: Iterable[Wait]) -> list[str]:
     for wait in waits:
         by_condition.setdefault(wait.condition, []).append(wait)
     return [
-        lines.waiting(
+        output_format.waiting(
             [wait.host for wait in group],
             condition,
             time.monotonic() - min(it.began for it in group),

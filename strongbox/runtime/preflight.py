@@ -34,9 +34,10 @@ from strongbox.inventory.cluster import Cluster
 from strongbox.inventory.loader import declared_cluster
 from strongbox.inventory.services import GROUPS
 from strongbox.protocol.run_name import named_run
-from strongbox.running import asked, known_hosts, lines, openssh, output
-from strongbox.running.process import no_core_dumps, take_passphrase
-from strongbox.running.terminal import say
+from strongbox.runtime import command_line, output, output_format
+from strongbox.runtime.process_security import no_core_dumps, take_passphrase
+from strongbox.runtime.ssh import client, known_hosts
+from strongbox.runtime.terminal import say
 from strongbox.wiring import (
     archive_problems,
     audit_problems,
@@ -67,7 +68,7 @@ def install() -> None:
     """
     no_core_dumps()
     ssh_client.get_host_keys = known_hosts.read
-    openssh.install()
+    client.install()
     # paramiko's errors reach pyinfra too; without a handler they would also print a traceback.
     logging.getLogger("paramiko").addHandler(logging.NullHandler())
     file_reader.install()
@@ -94,7 +95,7 @@ def install() -> None:
         context = click.get_current_context()
         operations = context.params["operations"]
         context.with_resource(named_run(Path(operations[0]).name if operations else ""))
-        deploys = asked.deploys(operations)
+        deploys = command_line.deploys(operations)
         if any(deploys) or any(group in state.inventory.groups for group in GROUPS):
             _check(state)
         if reporter and state.should_raise_failed_hosts:
@@ -121,7 +122,7 @@ def install() -> None:
 def _interrupted(told: output.Output | None, _signal: int, _frame: Any) -> None:
     if told:
         told.failures()
-    openssh.stop()
+    client.stop()
     say("interrupted: run the same command again to finish")
     with suppress(OSError):  # Ctrl-C may have ended the reader of a pipe too
         sys.stdout.flush()
@@ -144,8 +145,8 @@ def _check(state: Any) -> None:
             raise PreflightError(
                 f"--{option.replace('_', '-')} cannot be used here: {reason}; leave it out"
             )
-    deploys = asked.deploys(params["operations"])
-    if asked.named(params["operations"]) and len(params["operations"]) > 1:
+    deploys = command_line.deploys(params["operations"])
+    if command_line.named(params["operations"]) and len(params["operations"]) > 1:
         raise PreflightError(
             f"nothing may follow {params['operations'][0]}, a deploy given by its module name: "
             "run one deploy at a time, and pass settings with --data KEY=VALUE"
@@ -164,7 +165,7 @@ def _check(state: Any) -> None:
     # a deploy would stop at its next barrier. A verification continues, and reports the host.
     if _VERIFICATION in deploys:
         state.should_raise_failed_hosts = lambda _: False
-    elif asked.is_deploy(params["operations"]):
+    elif command_line.is_deploy(params["operations"]):
         state.should_raise_failed_hosts = None
     cluster, problems = None, []
     try:
@@ -226,13 +227,13 @@ def _unreachable(state: Any, told: output.Output | None) -> str:
     """
     names = sorted(host.name for host in state.failed_hosts)
     causes = {name: told.causes.get(name, ()) if told else () for name in names}
-    deploys = asked.deploys(click.get_current_context().params["operations"])
+    deploys = command_line.deploys(click.get_current_context().params["operations"])
     remedy = "".join(
         f". To skip hosts that stay down: --data {setting}={','.join(names)}"
         for setting, deploy in _MAY_LEAVE_OUT.items()
         if deploys == [deploy]
     )
-    return f"{lines.ended(causes, 'cannot be reached', False)}{remedy}"
+    return f"{output_format.ended(causes, 'cannot be reached', False)}{remedy}"
 
 
 def _left_out(cluster: Cluster, state: Any, deploys: Sequence[str]) -> list[str]:

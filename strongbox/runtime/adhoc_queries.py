@@ -27,9 +27,9 @@ from strongbox.engine.settings import SettingsError
 from strongbox.inventory.cluster import Cluster, in_phase
 from strongbox.inventory.loader import ELSEWHERE, read
 from strongbox.roles.adoption.plan import PROPERTIES
-from strongbox.running import lines
-from strongbox.running.preflight import host_key_problems
-from strongbox.running.process import take_passphrase
+from strongbox.runtime import output_format
+from strongbox.runtime.preflight import host_key_problems
+from strongbox.runtime.process_security import take_passphrase
 from strongbox.wiring.adoption import phase_of
 from strongbox.wiring.migration import configuration
 
@@ -60,7 +60,7 @@ class Hosts:
             raise Unanswered(str(error)) from None
         except (SSHException, EOFError, OSError) as error:
             reason = str(error) or "closed by the host or the network"
-            raise Unanswered(f"{lines.LOST} ({reason})") from None
+            raise Unanswered(f"{output_format.LOST} ({reason})") from None
 
     def ask_first(self, names: Iterable[str], question: Callable[[Any], T]) -> tuple[str, T]:
         """Query the hosts `names` in order, and return the name and result of the first that

@@ -29,7 +29,7 @@ from pyinfra.connectors import ssh
 from pyinfra.connectors.ssh_util import load_key_with_certificate
 from pyinfra.connectors.sshuserclient import client as ssh_client
 
-from strongbox.running.ssh_config import USUAL, Answer, Unread, configuration
+from strongbox.runtime.ssh.config import USUAL, Answer, Unread, configuration
 
 # sshd drops some connections while ten are authenticating (MaxStartups), so concurrent logins at a
 # jump host are limited. A connection still pending after this many seconds has logged in there, and

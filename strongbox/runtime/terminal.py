@@ -10,7 +10,7 @@ from io import TextIOWrapper
 import click
 
 from strongbox.operator_io.mask_secrets import mask_forms
-from strongbox.running.lines import wrapped
+from strongbox.runtime.output_format import wrapped
 
 _UNTOLD = 80
 

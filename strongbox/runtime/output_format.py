@@ -1,4 +1,4 @@
-"""Formats the lines that a run prints. `strongbox.running.output` decides when to print them."""
+"""Formats the lines that a run prints. `strongbox.runtime.output` decides when to print them."""
 
 from __future__ import annotations
 
@@ -6,7 +6,7 @@ import re
 import textwrap
 from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
 
-from strongbox.running.folding import folded, in_order
+from strongbox.runtime.host_ranges import folded, in_order
 
 # How many files that change for the same reason are named; --diff shows them all.
 _SHOWN = 3

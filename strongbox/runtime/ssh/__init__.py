@@ -1,0 +1,1 @@
+"""SSH connections that follow OpenSSH's configuration and ``known_hosts``."""
