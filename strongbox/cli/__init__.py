@@ -21,7 +21,7 @@ from strongbox.cli.ca_sign import ca_sign
 from strongbox.cli.certs import certs as certs_command
 from strongbox.cli.certs import revoke
 from strongbox.cli.client import client
-from strongbox.cli.command import (
+from strongbox.cli.common import (
     COULD_NOT_TELL,
     DRIFTED,
     IN_STEP,
@@ -35,11 +35,11 @@ from strongbox.cli.command import (
 from strongbox.cli.connectors import connectors
 from strongbox.cli.custody import custody as custody_commands
 from strongbox.cli.evidence import evidence as evidence_command
-from strongbox.cli.folder import new
 from strongbox.cli.manual import show_manual
 from strongbox.cli.messages import messages as messages_commands
 from strongbox.cli.metrics import metrics
 from strongbox.cli.mirror import mirror
+from strongbox.cli.new_project import new
 from strongbox.protocol.run_name import named_run
 from strongbox.roles.tls.pki import authority, ca_lifecycle, keystores, passphrase
 from strongbox.roles.tls.pki.profiles import AuthorityName

@@ -13,13 +13,13 @@ import click
 from rich.console import Console
 from rich.table import Table
 
-from strongbox.cli import command
-from strongbox.cli.command import OneLine, inventory_option
+from strongbox.cli import common
+from strongbox.cli.common import OneLine, inventory_option
 from strongbox.operator_io.errors import OperatorError
 from strongbox.roles.access.usage import needed, when
 
 if TYPE_CHECKING:
-    from strongbox.running.access import Holder
+    from strongbox.cli.access_query import Holder
 
 _SHOWN = 3
 
@@ -79,7 +79,7 @@ def show_used(inventory: str, plaintext: bool = False) -> None:
     heads = ("application", "from", "client id", "library", "last seen")
     _console(sys.stderr).print(
         f"recorded since {when(usage.since)}",
-        *([command.table(heads, rows)] if rows else ["nobody"]),
+        *([common.table(heads, rows)] if rows else ["nobody"]),
     )
     for line in usage.locked_out:
         click.echo(line, err=True)
@@ -122,7 +122,7 @@ def table(found: Iterable[Holder]) -> Table:
         )
         for principal in found
     )
-    return command.table(heads, rows)
+    return common.table(heads, rows)
 
 
 def _day(at: datetime.datetime | None) -> str:

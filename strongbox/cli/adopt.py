@@ -7,12 +7,12 @@ import json
 import click
 
 from strongbox.cli.access import show_used
+from strongbox.cli.adopt_compatibility import classes, declared, exposed, in_the_way
 from strongbox.operator_io.errors import OperatorError
 from strongbox.roles.adoption.plan import weaker
 from strongbox.roles.kafka.settings import KafkaSettings
 from strongbox.roles.moves.settings import MoveSettings
 from strongbox.running import adopt as adopting
-from strongbox.running.joining import classes, declared, exposed, in_the_way
 from strongbox.runtime.output_format import counted, duration
 
 _NEW = 3  # for the estimate of the takeover's duration

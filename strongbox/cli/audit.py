@@ -14,7 +14,7 @@ from typing import Any, TypeVar
 import click
 from rich.console import Console
 
-from strongbox.cli.command import (
+from strongbox.cli.common import (
     COULD_NOT_TELL,
     DRIFTED,
     IN_STEP,

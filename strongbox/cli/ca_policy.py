@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import click
 
-from strongbox.cli.command import OneLine, declared, inventory_option
+from strongbox.cli.common import OneLine, declared, inventory_option
 from strongbox.roles.tls.key_services.settings import connect
 
 

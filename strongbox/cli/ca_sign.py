@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import click
 
-from strongbox.cli.command import OneLine, declared, inventory_option
+from strongbox.cli.common import OneLine, declared, inventory_option
 from strongbox.roles.clients.client_bundle import Issuer
 from strongbox.roles.tls.pki import manifest
 from strongbox.roles.tls.pki.manifest import Manifest, ManifestError

@@ -9,7 +9,7 @@ from pathlib import Path
 import click
 from rich.console import Console
 
-from strongbox.cli.command import (
+from strongbox.cli.common import (
     COULD_NOT_TELL,
     DRIFTED,
     IN_STEP,

@@ -11,7 +11,7 @@ from pathlib import Path
 
 import click
 
-from strongbox.cli.command import OneLine, declared, inventory_option
+from strongbox.cli.common import OneLine, declared, inventory_option
 from strongbox.cli.messages import to_do, warn_if_unsigned
 from strongbox.inventory.cluster import Cluster
 from strongbox.roles.clients import client_bundle

@@ -10,7 +10,7 @@ from typing import Any
 import click
 from rich.console import Console
 
-from strongbox.cli.command import DRIFTED, IN_STEP, inventory_option, table
+from strongbox.cli.common import DRIFTED, IN_STEP, inventory_option, table
 
 _DO = ("pause", "resume", "restart")
 

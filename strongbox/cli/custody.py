@@ -11,7 +11,7 @@ from pathlib import Path
 import click
 from rich.console import Console
 
-from strongbox.cli.command import (
+from strongbox.cli.common import (
     OneLine,
     WithFormerOptions,
     declared,

@@ -11,7 +11,7 @@ from typing import TYPE_CHECKING
 import click
 from rich.console import Console
 
-from strongbox.cli.command import (
+from strongbox.cli.common import (
     COULD_NOT_TELL,
     DRIFTED,
     IN_STEP,
@@ -63,10 +63,10 @@ def evidence(
     Example:
       strongbox evidence inventories/prod.py --from 2026-01-01 --to 2026-12-31
     """
+    from strongbox.cli.evidence_git_history import NoCommits, of_settings
     from strongbox.operator_io import atomic_write
     from strongbox.roles.evidence.history import History
     from strongbox.roles.evidence.stored_reports import filed
-    from strongbox.running.commits import NoCommits, of_settings
 
     cluster = read_cluster(inventory)
     root = Path(cluster.evidence_dir) / cluster.name

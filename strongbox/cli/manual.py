@@ -11,7 +11,7 @@ from pathlib import Path
 import click
 
 from strongbox.cli import search
-from strongbox.cli.command import COULD_NOT_TELL, OneLine
+from strongbox.cli.common import COULD_NOT_TELL, OneLine
 
 _MANUAL = Path(__file__).parents[1] / "docs"
 #: The aliases of each page. A real page or example of the same name takes precedence.

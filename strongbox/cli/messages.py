@@ -15,7 +15,7 @@ from typing import NoReturn
 
 import click
 
-from strongbox.cli.command import OneLine, declared, inventory_option
+from strongbox.cli.common import OneLine, declared, inventory_option
 from strongbox.inventory.cluster import Cluster
 from strongbox.operator_io.secret_source import SecretError
 from strongbox.roles.clients import client_bundle
@@ -188,7 +188,7 @@ def keys(inventory: str, topics: Sequence[str], client: Path) -> None:
     names = topics or [*message_settings.topics]
     if not names:
         raise OneLine("messages_topics is empty: name a topic, or '*' for all topics")
-    _ask("message_keys", inventory, client, message_settings, names=names)
+    _ask("messages_key_usage", inventory, client, message_settings, names=names)
 
 
 @messages.command()
@@ -241,7 +241,7 @@ def disable(
             f"{key} is also used by {user}: disabling it would prevent unlocking volumes, so "
             "nothing was disabled. Use separate keys for volumes and messages"
         )
-    _ask("message_disable", inventory, client, cluster.messages, key=key, version=version or 0,
+    _ask("messages_disable_key", inventory, client, cluster.messages, key=key, version=version or 0,
          token_file=token_file, erase=bool(erase), dry=dry)  # fmt: skip
 
 

@@ -11,7 +11,7 @@ from pathlib import Path
 
 import click
 
-from strongbox.cli.command import OneLine, declared, inventory_option
+from strongbox.cli.common import OneLine, declared, inventory_option
 from strongbox.operator_io import atomic_write
 from strongbox.roles.clients import client_bundle
 from strongbox.roles.clients.client_bundle import Issuer

@@ -14,7 +14,7 @@ from typing import NoReturn
 
 import click
 
-from strongbox.cli.command import (
+from strongbox.cli.common import (
     OneLine,
     WithFormerOptions,
     declared,
@@ -193,7 +193,7 @@ def _largest_message(cluster: Cluster) -> int:
 def _places(
     clusters: Sequence[Cluster], inventories: Sequence[str], out: Path
 ) -> dict[str, tuple[str, str]]:
-    """Return the `places` argument of `mirror_copied.report`, and delete offset files of earlier
+    """Return the `places` argument of `mirror_progress.report`, and delete offset files of earlier
     runs.
 
     For each cluster whose Connect workers mirror, it has the offset file's path and the command
@@ -212,13 +212,13 @@ def _places(
 def _ask(
     clusters: Sequence[Cluster], out: Path, resume: bool, places: Mapping[str, tuple[str, str]]
 ) -> NoReturn:
-    """Run `mirror_copied` in a subprocess for ``--lag`` or ``--resume``, and exit with its exit
+    """Run `mirror_progress` in a subprocess for ``--lag`` or ``--resume``, and exit with its exit
     code.
     """
     topics = {cluster.name: [*cluster.access.topics] for cluster in clusters}
     files = {name: out / name / _NAME / client_bundle.LIBRDKAFKA for name in topics}
     run_apart(
-        "mirror_copied",
+        "mirror_progress",
         dict.fromkeys(files.values(), "run the same command without --lag and --resume"),
         sides=[(name, str(file)) for name, file in files.items()],
         topics=topics,

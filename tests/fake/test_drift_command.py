@@ -6,7 +6,7 @@ import pytest
 from click.testing import CliRunner
 
 from strongbox.cli import drift, main
-from strongbox.running.drift import Drift, detect
+from strongbox.cli.drift import Drift, detect
 from tests.fake.conftest import ended
 
 DRIFT = ("-m", "strongbox", "drift")

@@ -13,7 +13,7 @@ import pytest
 from confluent_kafka import Consumer, ConsumerGroupTopicPartitions, Producer, TopicPartition
 from confluent_kafka.admin import AdminClient, NewTopic
 
-from strongbox.cli.mirror_copied import Part, _of_workers
+from strongbox.cli.mirror_progress import Part, _of_workers
 from strongbox.engine import bundler
 from strongbox.roles.connectors import mirrors
 from strongbox.roles.connectors.files import Workers

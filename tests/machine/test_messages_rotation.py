@@ -32,8 +32,8 @@ from strongbox_messages import Reader, Refused, SettingsError, load, topic_scan
 from strongbox_messages.custody.protocol import Disabled
 from strongbox_messages.scan import Scan
 
-from strongbox.cli import message_disable
-from strongbox.cli.command import OneLine
+from strongbox.cli import messages_disable_key
+from strongbox.cli.common import OneLine
 from tests.examples import takes_long
 from tests.machine.conftest import Broker
 from tests.speed import HANGS_S
@@ -80,7 +80,7 @@ def disable(site: Applications, broker: Broker) -> Disable:
     ) -> str:
         settings, said = site.cluster("cluster.py").messages, []
         try:
-            for line in message_disable.disable(
+            for line in messages_disable_key.disable(
                 settings, client, key, version, "token", erase, dry
             ):
                 said.append(line)

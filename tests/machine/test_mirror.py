@@ -60,7 +60,7 @@ def say(sites, tmp_path):
             (tmp_path / name).write_text(f"bootstrap.servers = {address}\n")
         asked = {"sides": files, "topics": {"east": topics, "west": []}, "resume": resume}
         said = subprocess.run(
-            [sys.executable, "-m", "strongbox.cli.mirror_copied"],
+            [sys.executable, "-m", "strongbox.cli.mirror_progress"],
             input=json.dumps(asked | more), capture_output=True, text=True, check=False,
         )  # fmt: skip
         assert said.returncode == bool(said.stderr), said.stderr

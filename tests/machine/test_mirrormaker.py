@@ -4,7 +4,7 @@ import struct
 import subprocess
 from pathlib import Path
 
-from strongbox.cli.mirror_copied import Part, _sync
+from strongbox.cli.mirror_progress import Part, _sync
 from tests.examples import takes_long
 from tests.speed import JAVA
 from tests.unit.test_mirror import mirrored as mirrored

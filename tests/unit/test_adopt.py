@@ -6,12 +6,12 @@ from threading import Thread
 
 import pytest
 from click.testing import CliRunner
+from strongbox.running import adopt
 
 from strongbox.cli import main
+from strongbox.cli.adopt_compatibility import Member
+from strongbox.cli.adopt_query import Found, NotAnswered, look
 from strongbox.protocol.kafka_api import OF_TOPIC, FrameError, Metadata, PartitionState, Setting
-from strongbox.running import adopt
-from strongbox.running.adopt import Found, NotAnswered, look
-from strongbox.running.joining import Member
 from tests.unit.test_common_frames import min_isr_answer
 
 OF_BROKERS, BY_DEFAULT = 4, 5

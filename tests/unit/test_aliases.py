@@ -5,7 +5,7 @@ import pytest
 from click.testing import CliRunner
 
 from strongbox.cli import main
-from strongbox.cli.command import FormerOption, WithFormerOptions
+from strongbox.cli.common import FormerOption, WithFormerOptions
 from strongbox.engine.setting_aliases import names_of, respell
 from strongbox.engine.settings import Settings, SettingsError
 from strongbox.inventory.cluster import FORMER_KEYS, ROLES, Declared, load

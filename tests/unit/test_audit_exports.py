@@ -11,7 +11,7 @@ from click.testing import CliRunner
 from rich.console import Console
 
 from strongbox.cli.audit import audit
-from strongbox.cli.command import table
+from strongbox.cli.common import table
 from strongbox.roles.audit import event_format
 from strongbox.roles.audit.host import search
 from strongbox.roles.audit.host.journal_entries import record

@@ -8,7 +8,7 @@ import pyrage
 import pytest
 
 from lab.load import read_properties
-from strongbox.cli import command
+from strongbox.cli import common
 from strongbox.engine.listener import LOGIN
 from strongbox.roles.clients.standalone.client_properties import settings_in
 from strongbox.roles.tls.pki import issued_certificates, keystores
@@ -50,7 +50,7 @@ def site(tmp_path, monkeypatch):
         },
     )
     made.write()
-    monkeypatch.setattr(command, "read_cluster", made.cluster)
+    monkeypatch.setattr(common, "read_cluster", made.cluster)
     assert made.run("ca", "init", *INVENTORY).exit_code == 0
     return made
 
@@ -406,7 +406,7 @@ def test_a_mirror_is_told_of_both_clusters(site, monkeypatch):
     twice = site.run("mirror", *INVENTORY, "--to", "cluster.py")
     assert "both inventories have common_cluster = 'payments'" in twice.output
     both, same = ("-i", "payments.py", "--to", "standby.py"), True
-    monkeypatch.setattr(command, "read_cluster", read)
+    monkeypatch.setattr(common, "read_cluster", read)
     assert site.run("ca", "init", "-i", "standby.py").exit_code == 0
     assert "both clusters have orders.v1" in site.run("mirror", *both).output
     same = False

@@ -12,7 +12,7 @@ import pytest
 from click.testing import CliRunner
 from moto.server import ThreadedMotoServer
 
-from strongbox.cli import command, main
+from strongbox.cli import common, main
 from strongbox.inventory.cluster import Declared, load
 from strongbox.roles.custody import age_identity, recovery_key
 from strongbox.roles.custody.age import AgeCustody
@@ -83,7 +83,7 @@ def site(tmp_path, monkeypatch):
     made = Site(tmp_path, {"custody_recipients": [recipient], "custody_identity_file": "anna.age"})
     made.write()
     # The package has the command of that name, not the module.
-    for module in (command, import_module("strongbox.cli.custody")):
+    for module in (common, import_module("strongbox.cli.custody")):
         monkeypatch.setattr(module, "read_cluster", made.cluster)
     return made
 

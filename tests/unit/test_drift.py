@@ -2,7 +2,7 @@ import json
 
 import pytest
 
-from strongbox.running.drift import Drift, DriftUnknown, parse_plan
+from strongbox.cli.drift import Drift, DriftUnknown, parse_plan
 
 
 def plan(*operations):

@@ -15,11 +15,11 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from strongbox.cli import main
+from strongbox.cli.evidence_git_history import NoCommits, of_settings
 from strongbox.inventory.cluster import FORMER_KEYS
 from strongbox.roles.evidence.history import History, lasted
 from strongbox.roles.evidence.model import Outcome
 from strongbox.roles.evidence.stored_reports import Kept, KeptAnswer, KeptClaim, filed, latest
-from strongbox.running.commits import NoCommits, of_settings
 from tests.fake.conftest import PROJECT
 
 RELEASED = PROJECT / "tests/data/released/evidence/payments"

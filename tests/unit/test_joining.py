@@ -4,9 +4,9 @@ from __future__ import annotations
 
 import pytest
 
+from strongbox.cli.adopt_compatibility import Member, classes, declared, exposed, in_the_way
 from strongbox.protocol.kafka_api import BY_DEFAULT, Setting
 from strongbox.roles.kafka.settings import KafkaSettings
-from strongbox.running.joining import Member, classes, declared, exposed, in_the_way
 
 OF_FILE = 4
 QUORUM = {

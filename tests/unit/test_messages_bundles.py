@@ -11,7 +11,7 @@ from strongbox_messages import SettingsError as LibraryError
 from strongbox_messages import load as library_load
 from strongbox_messages.custody import age
 
-from strongbox.cli import command, main
+from strongbox.cli import common, main
 from strongbox.inventory.cluster import Declared
 
 from .test_custody_cli import Site
@@ -69,7 +69,7 @@ def site(tmp_path, monkeypatch):
         },
     )
     made.declare(orders=ORDERS)
-    monkeypatch.setattr(command, "read_cluster", made.cluster)
+    monkeypatch.setattr(common, "read_cluster", made.cluster)
     assert made.run("ca", "init", *INVENTORY).exit_code == 0
     return made
 

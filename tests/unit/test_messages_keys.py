@@ -6,8 +6,8 @@ import pytest
 from confluent_kafka import Producer
 from confluent_kafka.admin import AdminClient
 
-from strongbox.cli import message_keys
-from strongbox.cli.command import OneLine
+from strongbox.cli import messages_key_usage
+from strongbox.cli.common import OneLine
 from strongbox.roles.messages import key_disabling
 from strongbox.roles.messages.key_disabling import DisablingError
 from strongbox.roles.messages.settings import MessagesSettings
@@ -40,7 +40,7 @@ def broker(site):
 
 
 def test_keys_are_counted_and_what_readers_refuse_is_marked(site, broker, monkeypatch):
-    monkeypatch.setattr(message_keys, "AdminClient", Impatient)
+    monkeypatch.setattr(messages_key_usage, "AdminClient", Impatient)
     site.client("payments")
     value = site.writer("payments").encrypt(b"12 EUR", "orders")
     for topic, content in (("orders", value), ("orders", b"clear"), ("other", value)):
@@ -50,7 +50,9 @@ def test_keys_are_counted_and_what_readers_refuse_is_marked(site, broker, monkey
     def lines(*topics):
         found = []
         with pytest.raises(OneLine, match="waiting for controller"):
-            for line in message_keys.report(site.cluster("cluster.py").messages, topics, CLIENT):
+            for line in messages_key_usage.report(
+                site.cluster("cluster.py").messages, topics, CLIENT
+            ):
                 found.append(line)
         return found
 
@@ -60,7 +62,7 @@ def test_keys_are_counted_and_what_readers_refuse_is_marked(site, broker, monkey
     assert encrypted.startswith("  age:orders ") and encrypted.endswith(f": {when}")
     assert lines("o*") == ["orders:", clear, encrypted, "other:", encrypted]
     messages = site.cluster("cluster.py").messages
-    assert [*message_keys.report(messages, ["ordres*"], CLIENT)] == [
+    assert [*messages_key_usage.report(messages, ["ordres*"], CLIENT)] == [
         "ordres*: no topic has this prefix"
     ]
     recipients = {"orders": site.settings["custody_recipients"]}

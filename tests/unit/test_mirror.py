@@ -3,7 +3,7 @@
 import pytest
 
 from lab.load import read_properties
-from strongbox.cli import command
+from strongbox.cli import common
 from strongbox.cli.mirror import RIGHTS, _is_allowed
 
 from .test_client_access import as_released
@@ -24,7 +24,7 @@ def mirrored(site, monkeypatch):
             site.write(**shared | {"common_cluster": name} | declared[name])
             return site.cluster("cluster.py")
 
-        monkeypatch.setattr(command, "read_cluster", read)
+        monkeypatch.setattr(common, "read_cluster", read)
         site.run("ca", "init", "-i", "standby.py")
         result = site.run("mirror", "-i", "payments.py", "--to", "standby.py", *options)
         assert result.exit_code == 0, result.output

@@ -13,8 +13,8 @@ from confluent_kafka import (
 from hypothesis import given
 from hypothesis import strategies as st
 
-from strongbox.cli import mirror_copied
-from strongbox.cli.mirror_copied import Part, Side, copied, last
+from strongbox.cli import mirror_progress
+from strongbox.cli.mirror_progress import Part, Side, copied, last
 from tests.examples import examples
 
 PARTS = [Part(0, 0, 2)]
@@ -23,7 +23,7 @@ PARTS = [Part(0, 0, 2)]
 @pytest.fixture
 def side(monkeypatch):
     def make(**answers):
-        monkeypatch.setattr(mirror_copied, "Consumer", lambda _: SimpleNamespace(**answers))
+        monkeypatch.setattr(mirror_progress, "Consumer", lambda _: SimpleNamespace(**answers))
         return Side("east", {})
 
     return make

@@ -3,7 +3,7 @@ from click.testing import CliRunner
 
 from strongbox.cli import main
 from strongbox.cli.client import _forget, _recorded
-from strongbox.cli.command import OneLine
+from strongbox.cli.common import OneLine
 from strongbox.roles.tls.pki import issued_certificates
 from strongbox.roles.tls.pki.issued_certificates import Identity, IdentityError
 from strongbox.roles.tls.pki.profiles import AuthorityName, client

@@ -31,8 +31,8 @@ from confluent_kafka import (
 from confluent_kafka.admin import AdminClient, ConfigResource
 from strongbox_messages import load
 
-from strongbox.cli.command import OneLine
-from strongbox.cli.message_keys import ERRORS, TIMEOUT, main, reason
+from strongbox.cli.common import OneLine
+from strongbox.cli.messages_key_usage import ERRORS, TIMEOUT, main, reason
 from strongbox.operator_io import atomic_write
 
 # An out-of-range offset, which makes MirrorMaker start at the partition's beginning. Workers offer

@@ -7,7 +7,7 @@ from pathlib import Path
 import click
 
 from strongbox import project
-from strongbox.cli.command import OneLine
+from strongbox.cli.common import OneLine
 
 
 @click.command()

@@ -18,7 +18,7 @@ from strongbox_messages import SettingsError, load, topic_scan
 from strongbox_messages.by_topic import ALL
 from strongbox_messages.scan import Needed
 
-from strongbox.cli.command import OneLine
+from strongbox.cli.common import OneLine
 from strongbox.roles.messages.settings import EncryptedTopic, MessagesSettings
 
 TIMEOUT = 30.0  # seconds

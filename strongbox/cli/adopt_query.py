@@ -11,6 +11,7 @@ from contextlib import contextmanager
 from dataclasses import dataclass
 from functools import partial
 
+from strongbox.cli.adopt_compatibility import Member
 from strongbox.operator_io.errors import OperatorError
 from strongbox.operator_io.text import few
 from strongbox.protocol.connection import ask_over
@@ -40,7 +41,6 @@ from strongbox.roles.access.settings import settings_of_topic
 from strongbox.roles.adoption.plan import hidden
 from strongbox.roles.kafka.settings import KafkaSettings
 from strongbox.roles.moves.admin_client import SAFETY, largest
-from strongbox.running.joining import Member
 from strongbox.services import kafka_configs
 from strongbox.services.host.quorum_admin import open_
 

@@ -11,6 +11,7 @@ from dataclasses import dataclass
 # that opens connections.
 import pyinfra_cli  # noqa: F401
 
+from strongbox.cli.access_query import from_any
 from strongbox.engine.operations import run_hidden
 from strongbox.inventory.cluster import Cluster
 from strongbox.operator_io.errors import OperatorError
@@ -24,7 +25,6 @@ from strongbox.roles.connect import rest_access
 from strongbox.roles.kafka.external_principals import Application
 from strongbox.roles.kafka.scram_passwords import User
 from strongbox.roles.tls.pki import issued_certificates
-from strongbox.running.access import from_any
 from strongbox.runtime.adhoc_queries import Hosts, Unanswered, opened
 from strongbox.wiring.access import questions, super_user_probes
 from strongbox.wiring.access import revocations as declared_revocations

@@ -20,8 +20,8 @@ from confluent_kafka.admin import (
 from strongbox_messages import load, topic_scan
 from strongbox_messages.scan import Needed
 
-from strongbox.cli.command import OneLine
-from strongbox.cli.message_keys import ERRORS, TIMEOUT, main, reason
+from strongbox.cli.common import OneLine
+from strongbox.cli.messages_key_usage import ERRORS, TIMEOUT, main, reason
 from strongbox.roles.messages import key_disabling
 from strongbox.roles.messages.key_disabling import DisablingError, ServedKey
 from strongbox.roles.messages.settings import MessagesSettings
