@@ -20,7 +20,8 @@ from strongbox.roles.redaction.rules import load
 from tests.machine.software import compiled, jars
 
 _HERE = Path(__file__).parent
-_SOURCES = "strongbox/roles/common/java"
+# Where the Java sources are, and where they were up to release 8726355.
+_SOURCES = ("strongbox/java", "strongbox/roles/common/java")
 # By their position in what AuditLines.java prints.
 _FIGURES = {
     3: "Bytes written per period",
@@ -30,9 +31,11 @@ _FIGURES = {
 
 
 def _compile(commit: str, classpath: str, folder: Path) -> None:
-    archive = subprocess.check_output(["git", "archive", f"{commit}:{_SOURCES}"], cwd=_HERE.parent)
+    listing = ["git", "ls-tree", "--name-only", commit, *_SOURCES]
+    (tree,) = subprocess.check_output(listing, cwd=_HERE.parent, text=True).split()
+    archive = subprocess.check_output(["git", "archive", f"{commit}:{tree}"], cwd=_HERE.parent)
     subprocess.run(["tar", "-x", "-C", folder], input=archive, check=True)
-    sources = [*folder.glob("kafka/*.java"), *folder.glob("kafka4/*.java")]
+    sources = [*folder.glob("kafka/**/*.java"), *folder.glob("kafka4/*.java")]
     subprocess.run(["javac", "-proc:none", "-cp", classpath, "-d", folder, *sources], check=True)
 
 

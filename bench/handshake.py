@@ -25,7 +25,7 @@ from lab.dist.__main__ import KAFKA_4
 from lab.state import PROJECT, current
 
 CLASSICAL, HYBRID = "X25519", "X25519MLKEM768"
-_SOURCES = PROJECT / "strongbox/roles/common/java/kafka"
+_SOURCES = PROJECT / "strongbox/java/kafka/tls"
 _CLASSES = {"ANY": "RenewedTls", "HYBRID": "HybridTls$OfPeers", "CONTROLLER": "HybridTls$OfPeers"}
 _STARTS_S = 600
 _CERTIFICATE = (

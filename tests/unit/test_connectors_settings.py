@@ -9,7 +9,6 @@ from pathlib import Path
 import pytest
 
 from strongbox.engine.settings import SettingsError
-from strongbox.roles import common
 from strongbox.roles.connectors import mirrors
 from strongbox.roles.connectors.files import Workers, rights
 from strongbox.roles.connectors.host import secret_files
@@ -157,7 +156,7 @@ def test_an_encrypted_connector_has_its_keys_in_files():
 
 
 def test_workers_refuse_the_same_of_clients():
-    java = (Path(common.__file__).parent / "java/connect/OwnIdentity.java").read_text()
+    java = (Path(__file__).parents[2] / "strongbox/java/connect/OwnIdentity.java").read_text()
     (said,) = re.findall(r"HARMLESS = Set\.of\(([^)]*)\)", java)
     assert tuple(re.findall(r'"([^"]+)"', said)) == OF_CLIENTS
 

@@ -17,7 +17,6 @@ from functools import cached_property
 from pathlib import Path
 from typing import Literal
 
-from strongbox.roles import common
 from strongbox.roles.redaction.rules import Rule, marked
 from strongbox.roles.redaction.settings import RedactionSettings
 from strongbox.services.log4j import Log4j2, RedactedLog
@@ -54,7 +53,7 @@ _NAMES = {1: "log4j 1.2 or reload4j", 2: "log4j 2"}
 # The pattern with which the script `prove` finds each appender's name in log4j.properties.
 _APPENDER = {1: rb"log4j\.appender\.\([^.=: \t]*\)", 2: rb"appender\.\([^.=: \t]*\)\.type"}
 _HERE = Path(__file__).parent
-_KAFKA = Path(common.__file__).parent / "java"
+_JAVA = _HERE.parents[1] / "java"
 _SOURCES = "strongbox"
 # The additional jars of Kafka Connect workers, and the Java packages that Kafka 4 renamed.
 _OF_WORKERS = ("connect-", "*ws.rs-api-", "*servlet-api-", "jersey-", "jetty-")
@@ -164,14 +163,18 @@ class Redactor:
 
 
 def _files(log4j: int) -> dict[str, bytes]:
-    folders = (_HERE / "java" / name for name in (_SOURCES, f"log4j{log4j}"))
+    folders = (_JAVA / "redaction", _JAVA / f"redaction/log4j{log4j}")
     sources = {path.name: path.read_bytes() for item in folders for path in item.glob("*.java")}
     scripts = sorted((_HERE / "scripts").glob("*.sh"))
     # Kafka 3 uses log4j 1, and Kafka 4 uses log4j 2.
-    kafka = [*_KAFKA.glob("kafka/*.java"), *_KAFKA.glob(f"kafka{2 + log4j}/*.java")]
+    kafka = [
+        path
+        for folder in ("kafka", f"kafka{2 + log4j}")
+        for path in sorted((_JAVA / folder).rglob("*.java"), key=lambda path: path.name)
+    ]
     return {
         **{f"{_SOURCES}/{name}": sources[name] for name in sorted(sources)},
-        **{f"kafka/{path.name}": path.read_bytes() for path in sorted(kafka)},
+        **{f"kafka/{path.name}": path.read_bytes() for path in kafka},
         **{
             path.stem: path.read_bytes().replace(_APPENDER[1], _APPENDER[log4j]) for path in scripts
         },
@@ -180,7 +183,7 @@ def _files(log4j: int) -> dict[str, bytes]:
 
 def _of_workers(log4j: int) -> dict[str, bytes]:
     sources = {}
-    for path in sorted(_KAFKA.glob("connect/*.java")):
+    for path in sorted(_JAVA.glob("connect/*.java")):
         content = path.read_bytes()
         for former, name in _SINCE_4.items() if log4j > 1 else ():
             content = content.replace(former, name)
