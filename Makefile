@@ -149,9 +149,8 @@ test-file: prerequisites $(if $(NEEDS_LIBRARIES),libraries) | $(KAFKA_4)
 
 # All that `make test` has, and what is left out there for its time: each reboot, each moment of a
 # kill, 2,000 examples of each property. In parts, as all of them take hours.
-UNIT := $(wildcard tests/unit/test_*.py)
-IN_keys := $(filter tests/unit/test_custody% tests/unit/test_key% tests/unit/test_kmip% \
-  tests/unit/test_volume_keys%,$(UNIT))
+UNIT := $(sort $(shell find tests/unit -name 'test_*.py'))
+IN_keys := $(filter tests/unit/roles/custody/% tests/unit/roles/volumes/%,$(UNIT))
 IN_properties := $(filter-out $(IN_keys),$(UNIT)) tests/fake tests/machine
 IN_lab := lab_hosts lab_uml hardening_kernel
 IN_rotation := rotation external_ca

@@ -12,6 +12,7 @@ import click
 from rich.console import Console
 
 from strongbox import version
+from strongbox.cli import drift as drifting
 from strongbox.cli import search
 from strongbox.cli.access import access
 from strongbox.cli.adopt import adopt
@@ -44,7 +45,6 @@ from strongbox.protocol.run_name import named_run
 from strongbox.roles.tls.pki import authority, ca_lifecycle, keystores, passphrase
 from strongbox.roles.tls.pki.profiles import AuthorityName
 from strongbox.roles.tls.settings import TlsSettings
-from strongbox.running import drift as drifting
 from strongbox.runtime.output_format import counted, step
 from strongbox.runtime.process_security import no_core_dumps
 

@@ -42,14 +42,14 @@ def access(inventory: str, as_json: bool, used: bool) -> None:
       strongbox access -i inventories/prod.py
       strongbox access -i inventories/prod.py --used
     """
-    from strongbox.running import access
+    from strongbox.cli import access_query
 
     if used:
         show_used(inventory)
         return
     now = datetime.datetime.now(datetime.UTC)
     try:
-        cluster, principals = access.look(inventory, now)
+        cluster, principals = access_query.look(inventory, now)
     except OperatorError as error:
         raise OneLine(f"could not list principals: {error}") from None
     if as_json:
@@ -66,9 +66,9 @@ def show_used(inventory: str, plaintext: bool = False) -> None:
 
     :param plaintext: include only applications whose connections are not encrypted.
     """
-    from strongbox.running import access
+    from strongbox.cli import access_query
 
-    usage = access.used(inventory, plaintext)
+    usage = access_query.used(inventory, plaintext)
     for line in usage.unknown:
         click.echo(line, err=True)
     rows = [

@@ -6,13 +6,13 @@ import json
 
 import click
 
+from strongbox.cli import adopt_query
 from strongbox.cli.access import show_used
 from strongbox.cli.adopt_compatibility import classes, declared, exposed, in_the_way
 from strongbox.operator_io.errors import OperatorError
 from strongbox.roles.adoption.plan import weaker
 from strongbox.roles.kafka.settings import KafkaSettings
 from strongbox.roles.moves.settings import MoveSettings
-from strongbox.running import adopt as adopting
 from strongbox.runtime.output_format import counted, duration
 
 _NEW = 3  # for the estimate of the takeover's duration
@@ -49,7 +49,7 @@ def adopt(servers: str, topics: bool, applications: str | None) -> None:
         raise click.UsageError(
             "give HOST:PORT of a broker of the existing cluster, such as kafka1.example:9092"
         )
-    old = adopting.look(servers)
+    old = adopt_query.look(servers)
     mib = old.size / (1 << 20)
     click.echo(
         f"{counted(len(old.brokers), 'broker')}, {counted(len(old.settings), 'topic')} with "

@@ -303,10 +303,10 @@ def _told(
             "give an inventory with -i, or a file of audit events (--file FILE for a search, FILE "
             "for `audit check`)"
         )
-    from strongbox.running import audit as asked
+    from strongbox.cli import audit_query
 
     results, errors = {}, []
-    for name, result in ask(asked, inventory).items():
+    for name, result in ask(audit_query, inventory).items():
         if isinstance(result, Exception):
             errors.append(f"{name}: audit log could not be read: {result}")
         else:

@@ -53,11 +53,10 @@ def certs(inventory: str, as_json: bool, prometheus: Path | None, quiet: bool) -
     Example, as a cron job that sends mail only if something needs attention:
       0 7 * * *  cd /etc/kafka-strongbox && .venv/bin/strongbox certs inventories/prod.py -q
     """
-    from strongbox.cli import certs_report
-    from strongbox.running import certs
+    from strongbox.cli import certs_query, certs_report
 
     try:
-        overview = certs.look(inventory, datetime.datetime.now(datetime.UTC))
+        overview = certs_query.look(inventory, datetime.datetime.now(datetime.UTC))
     except OperatorError as error:
         raise OneLine(f"could not check certificates: {error}") from None
     if prometheus:
@@ -108,7 +107,7 @@ def revoke(inventory: str, name: str, operator: bool, dry: bool, lift: bool) -> 
     Example:
       strongbox revoke -i inventories/prod.py billing
     """
-    from strongbox.running import revoke
+    from strongbox.cli import revoke
 
     if lift:
         principal, was_revoked = revoke.lift(inventory, name, operator, dry)

@@ -47,18 +47,18 @@ def connectors(inventory: str, as_json: bool, do: str | None, names: Sequence[st
       strongbox connectors -i inventories/prod.py
       strongbox connectors -i inventories/prod.py restart shop-db
     """
+    from strongbox.cli import connectors_query
     from strongbox.roles.evidence.report import visible
-    from strongbox.running import connectors as running
 
     if do and not names:
         raise click.UsageError(
             f"name the connectors to {do}: `strongbox connectors -i INVENTORY` lists them"
         )
     if do:
-        running.ask(inventory, do, names)
+        connectors_query.ask(inventory, do, names)
         click.echo(f"{do}: {', '.join(names)}")
         return
-    statuses = running.ask(inventory, "look")["connectors"]
+    statuses = connectors_query.ask(inventory, "look")["connectors"]
     if as_json:
         click.echo(json.dumps(statuses, indent=2))
     else:

@@ -1,7 +1,7 @@
 """Names that released inventories and deploys import, and that are elsewhere now.
 
 Former arguments are told to `strongbox.roles.common.former`. Both names of a module mean the same
-one, so each of its classes is there once. `tests/unit/test_released_calls.py` and
+one, so each of its classes is there once. `tests/unit/compat/test_released_calls.py` and
 `test_released_names.py` have all that is promised.
 """
 

@@ -1,7 +1,7 @@
 """Builds the commands of apt and dnf and parses their output. No other module knows a package
 manager.
 
-Hosts run a part of it (see `programs`), so it needs Python 3.9 and the standard library alone.
+Hosts run a part of it (see `bundler`), so it needs Python 3.9 and the standard library alone.
 """
 
 from __future__ import annotations

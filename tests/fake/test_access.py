@@ -8,7 +8,7 @@ from strongbox.engine.facts import END
 from tests import signing_ca
 from tests.fake.conftest import ended
 from tests.fake.recorded_certificates import NOW, Recorded
-from tests.unit.test_kafka_settings import staff
+from tests.unit.roles.kafka.test_settings import staff
 
 ACCESS = "deploys/access.py"
 DRIFT = ("-m", "strongbox", "drift")

@@ -6,7 +6,7 @@ from strongbox.engine.plan import Kind, PathState
 from tests import answers
 from tests.fake.conftest import ended
 from tests.fake.test_access import answer
-from tests.unit.test_connectors_plugins import JAR, KAFKA, MOVED
+from tests.unit.roles.connectors.test_plugins import JAR, KAFKA, MOVED
 
 ALLOW = """\
 from strongbox.roles.access.deploy import allow

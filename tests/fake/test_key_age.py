@@ -22,7 +22,7 @@ from tests.fake.conftest import ended
 from tests.fake.recorded_certificates import FAKE_KEYS, Recorded
 from tests.fake.test_connectors import CONNECTORS, SECRETS, SHOP, answer
 from tests.fake.test_connectors import workers as workers
-from tests.unit.test_key_age import THEN, judged, rotation
+from tests.unit.compliance.test_key_age import THEN, judged, rotation
 from tests.unit.tls_support import YEAR, make_cluster
 
 

@@ -8,7 +8,7 @@ from strongbox.roles.access.oidc_check import judge
 from tests.answers import answer
 from tests.fake.conftest import ended
 from tests.fake.test_known_faults import INSTALL
-from tests.unit.test_kafka_settings import PROVIDER, staff
+from tests.unit.roles.kafka.test_settings import PROVIDER, staff
 
 PROOF = {"client_id": "{azp}"}
 LISTED = ["STAFF billing 9c1e", "STAFF @example.com preferred_username"]

@@ -24,7 +24,7 @@ from strongbox.roles.tls.store_diff import StoreObservation
 from strongbox.roles.tls.store_state import CertificateError
 from strongbox.services.systemd import Service
 from tests.fake.recorded_certificates import NOW, Recorded
-from tests.unit.test_kafka_operations import NAMES, Run
+from tests.unit.roles.kafka.test_operations import NAMES, Run
 from tests.unit.tls_support import CLUSTER, make_authority
 
 KAFKA = "@fake/kafka1"

@@ -99,10 +99,10 @@ from tests.machine.conftest import free_ports
 from tests.machine.software import compiled, jars
 from tests.signing_ca import DAY, Signer
 from tests.speed import HANGS_S, JAVA, until
-from tests.unit.test_access_settings import cluster
-from tests.unit.test_controller_files import text as controller_text
-from tests.unit.test_kafka_files import file as written
-from tests.unit.test_kafka_files import host
+from tests.unit.roles.access.test_settings import cluster
+from tests.unit.roles.controller.test_files import text as controller_text
+from tests.unit.roles.kafka.test_files import file as written
+from tests.unit.roles.kafka.test_files import host
 from tests.unit.tls_support import CLUSTER, YEAR, canary, make_cluster
 from tests.unread import CONTENT, REQUESTS, refusals
 

@@ -19,7 +19,7 @@ from strongbox.system.archive import resolve
 from tests.examples import takes_long
 from tests.machine.software import jars
 from tests.speed import JAVA
-from tests.unit.test_messages_evidence import newest
+from tests.unit.roles.messages.test_evidence import newest
 
 PROGRAM = Path(__file__).parents[1] / "data/KafkaSettings.java"
 REFUSED = {"broker": _CONFIG_REFUSED, "topic": REFUSED_OF_TOPICS}

@@ -41,8 +41,8 @@ from tests.machine.software import jars
 from tests.machine.test_access import NAME, Java, Ours, ours, stored
 from tests.provider import Provider
 from tests.speed import HANGS_S, JAVA, until
-from tests.unit.test_kafka_files import file, host
-from tests.unit.test_tokens import log_in
+from tests.unit.roles.clients.test_oauth import log_in
+from tests.unit.roles.kafka.test_files import file, host
 from tests.unit.tls_support import CLUSTER, YEAR, make_cluster
 
 __all__ = ["ours"]

@@ -29,12 +29,12 @@ from tests.machine.local_keys import cryptsetup, metadata, opens
 from tests.machine.test_volumes_key_deploys import VOLUME
 from tests.machine.test_volumes_key_deploys import controller as controller
 from tests.machine.test_volumes_tampering import FORMAT_5
+from tests.unit.compliance.test_crypto_assets import AES_128, AES_256, server
+from tests.unit.compliance.test_key_age import THEN, judged, rotation
 from tests.unit.conftest import platform as platform
 from tests.unit.custody_support import kmip_settings
-from tests.unit.test_evidence_ask import identities as identities
-from tests.unit.test_evidence_ask import listener
-from tests.unit.test_inventory import AES_128, AES_256, server
-from tests.unit.test_key_age import THEN, judged, rotation
+from tests.unit.roles.evidence.test_port_scan import identities as identities
+from tests.unit.roles.evidence.test_port_scan import listener
 
 pytestmark = [takes_long, pytest.mark.skipif(os.geteuid() != 0, reason="loop devices need root")]
 DUE = ("deploys/rotate_volume_keys.py", "--data", "volumes_rotate=due")

@@ -46,7 +46,7 @@ from tests.machine.local_keys import (
 )
 from tests.machine.test_released_data import RELEASED, released
 from tests.unit import custody_support
-from tests.unit.test_key_age import judged
+from tests.unit.compliance.test_key_age import judged
 
 __all__ = ["released"]
 pytestmark = pytest.mark.skipif(os.geteuid() != 0, reason="loop devices need root")

@@ -1,0 +1,179 @@
+import re
+import socket
+import struct
+from contextlib import contextmanager
+from threading import Thread
+
+import pytest
+from click.testing import CliRunner
+
+from strongbox.cli import adopt_query, main
+from strongbox.cli.adopt_compatibility import Member
+from strongbox.cli.adopt_query import Found, NotAnswered, look
+from strongbox.protocol.kafka_api import OF_TOPIC, FrameError, Metadata, PartitionState, Setting
+from tests.unit.protocol.test_kafka_api import min_isr_answer
+
+OF_BROKERS, BY_DEFAULT = 4, 5
+
+
+def found(settings, *defaults):
+    partitions = [PartitionState("orders", number, 1, [1, 2, 3], [1, 2, 3]) for number in (0, 1)]
+    brokers = {
+        id_: Member("", {}, sizes={("orders", 0): 10 * id_}, defaults=some)
+        for id_, some in enumerate(defaults, 1)
+    }
+    return Found(Metadata({}, 1, partitions), {"orders": settings}, brokers)
+
+
+def test_what_a_topic_has_from_its_brokers_is_declared_but_for_what_keeps_messages_safe():
+    declaration, left = found([
+        Setting("retention.ms", "-1", OF_BROKERS),
+        Setting("compression.type", "zstd", OF_TOPIC),
+        Setting("segment.bytes", "1000", BY_DEFAULT),
+        Setting("min.insync.replicas", "1", OF_BROKERS),
+        Setting("unclean.leader.election.enable", "true", OF_TOPIC),
+        Setting("message.downconversion.enable", "true", OF_BROKERS),
+        Setting("remote.storage.enable", "true", OF_TOPIC),
+    ]).declaration()  # fmt: skip
+    assert declaration == (
+        "access_topics = {\n"
+        '    "orders": {"partitions": 2, "replicas": 3, "retention.ms": -1, '
+        '"compression.type": "zstd"},\n'
+        "}\n"
+    )
+    unsafe, gone, refused = left
+    assert unsafe.startswith(
+        "orders: unclean.leader.election.enable = true in the old cluster; the new brokers'"
+    )
+    assert "message.downconversion.enable" in gone
+    assert refused.startswith("orders: remote.storage.enable is refused")
+
+
+def test_brokers_that_differ_are_told_where_a_topic_goes_by_them():
+    differ = {"retention.ms": "1000"}, {"retention.ms": "-1"}
+    told = found([Setting("segment.ms", "1", OF_TOPIC)], *differ)
+    assert told.declaration()[1] == [
+        "retention.ms is 1000 on broker 1, -1 on broker 2: declare the correct value for topics "
+        "that do not set it"
+    ]
+    assert told.size == 20
+    assert found([Setting("retention.ms", "1", OF_TOPIC)], *differ).declaration()[1] == []
+
+
+def test_a_topic_with_few_copies_gets_as_many_as_others():
+    known = Metadata({}, 1, [PartitionState("orders", 0, 1, [1, 2], [1, 2])])
+    assert Found(known, {"orders": []}, {}).declaration() == (
+        'access_topics = {\n    "orders": {"partitions": 1},\n}\n',
+        ["orders: replication factor 2 in the old cluster; the new brokers' default applies"],
+    )
+
+
+def test_a_name_that_cannot_be():
+    with pytest.raises(NotAnswered, match="give a listener"):
+        look("kafka1..example:9092")
+
+
+@pytest.mark.parametrize("address", ["", "a b:1", "kafka1:port", "kafka1:9092/path"])
+def test_no_address(address):
+    with pytest.raises(NotAnswered, match="is not HOST:PORT"):
+        look(address)
+
+
+def test_a_port_that_closes_names_the_remedy():
+    with socket.create_server(("127.0.0.1", 0)) as server:
+        address = f"127.0.0.1:{server.getsockname()[1]}"
+        closing = Thread(target=lambda: server.accept()[0].close())
+        closing.start()
+        with pytest.raises(NotAnswered, match=f"{address}: .*: give a listener without TLS"):
+            look(address)
+        closing.join()
+
+
+@contextmanager
+def answering(answer):
+    """A broker that says the same to the first question."""
+    with socket.create_server(("127.0.0.1", 0)) as server:
+
+        def serve():
+            with server.accept()[0] as connection:
+                connection.recv(1000)
+                connection.sendall(struct.pack(">i", len(answer)) + answer)
+
+        thread = Thread(target=serve)
+        thread.start()
+        yield f"127.0.0.1:{server.getsockname()[1]}"
+        thread.join()
+
+
+@pytest.mark.parametrize("apis", ["00000000", "00000001001200000002"])  # without, and with its own
+def test_a_broker_from_before_2_4_is_named_as_that(apis):
+    older = pytest.raises(NotAnswered, match=r"is older than Kafka 2\.4.*: upgrade it first")
+    with answering(bytes.fromhex(f"000000010023{apis}")) as address, older:
+        look(address)
+
+
+def test_topics_that_are_not_shown_are_no_topics_that_are_not_there(monkeypatch):
+    with_more = found([])
+    sizes = {("orders", 0): 1, ("salaries", 0): 1 << 30}
+    settings = {"listeners": Setting("listeners", "PLAINTEXT://:9092", 4)}
+    brokers = {1: Member("old1:9092", settings, sizes=sizes)}
+    monkeypatch.setattr(
+        adopt_query, "look", lambda _: Found(with_more.known, with_more.settings, brokers)
+    )
+    told = CliRunner().invoke(main, ["adopt", "old1:9092", "--topics"])
+    assert told.exit_code == 0 and "salaries: these topics are on the brokers" in told.stderr
+    refused = CliRunner().invoke(main, ["adopt", "old1:9092"])
+    assert refused.exit_code == 1 and "salaries: these topics are on the brokers" in refused.stderr
+
+
+def test_topics_that_stay_weaker_are_named(monkeypatch):
+    own = [Setting("min.insync.replicas", "1", OF_TOPIC)]
+    settings = {"zookeeper.connect": Setting("zookeeper.connect", "zk1:2181", 4)}
+    brokers = {1: Member("old1:9092", settings)}
+    weak = Found(found([]).known, {"orders": own, "clicks": own, "bills": []}, brokers)
+    monkeypatch.setattr(adopt_query, "look", lambda _: weak)
+    told = CliRunner().invoke(main, ["adopt", "old1:9092"])
+    assert "clicks, orders: the topic-level min.insync.replicas=1 is kept" in told.stderr
+
+
+@pytest.mark.parametrize(
+    ("level", "why"), [(30, ""), (33, "the old controllers would not .*: restart 2")]
+)
+def test_controllers_are_asked_whether_others_may_vote(monkeypatch, level, why):
+    def refuses(_, only_tries):
+        assert only_tries
+        raise FrameError("restart 2")
+
+    monkeypatch.setattr(adopt_query, "_level", lambda _: level)
+    monkeypatch.setattr(adopt_query, "open_", refuses)
+    assert re.fullmatch(why, adopt_query._refused(bytes))
+
+
+def test_the_right_to_try_that_is_asked_for_too(monkeypatch):
+    def refuses(*_, **__):
+        raise FrameError("Kafka answers with error 31", 31)
+
+    monkeypatch.setattr(adopt_query, "_level", lambda _: 33)
+    monkeypatch.setattr(adopt_query, "open_", refuses)
+    with socket.create_server(("127.0.0.1", 0)) as server:
+        address = f"127.0.0.1:{server.getsockname()[1]}"
+        with (
+            pytest.raises(NotAnswered, match="and Alter the cluster"),
+            adopt_query._asking(address) as a,
+        ):
+            adopt_query._refused(a)
+
+
+def test_topics_whose_settings_are_not_shown_are_told_too():
+    answer = min_isr_answer({"orders": ("2", OF_TOPIC), "salaries": (None, 29)})
+    settings = dict(adopt_query._settings(lambda _: answer, ["orders", "salaries"]))
+    assert settings.keys() == {"orders"}
+    names = ("orders", "salaries", "__consumer_offsets")
+    known = Metadata({}, 1, [PartitionState(topic, 0, 1, [1], [1]) for topic in names])
+    assert Found(known, settings, {}).hidden.startswith("salaries: these topics")
+
+
+def test_rights_to_the_cluster_are_asked_for():
+    denied = struct.pack(">ih", 1, 31)
+    with answering(denied) as address, pytest.raises(NotAnswered, match="allow User:ANONYMOUS"):
+        look(address)

@@ -1,0 +1,100 @@
+import datetime
+import os
+import re
+import shutil
+import stat
+import subprocess
+import sys
+from pathlib import Path
+from types import SimpleNamespace
+
+import pytest
+from click.testing import CliRunner
+
+from strongbox.cli import certs_report, main
+from strongbox.roles.tls.expiry_report import Entry, Kind, Overview
+
+from .tls_support import NOW, make_cluster
+
+PROJECT = Path(__file__).resolve().parents[3]
+CERTIFICATE = next(iter(make_cluster()[0].known()))
+_LABEL = r'[a-z]+="(?:[^"\\\n]|\\["\\n])*"'
+_SAMPLE = re.compile(rf"(strongbox_certificate_[a-z_]+)\{{{_LABEL}(?:,{_LABEL})*\}} \d+")
+
+
+def overview(name="internal"):
+    renew = NOW + datetime.timedelta(days=9)
+    return Overview(
+        "payments",
+        NOW,
+        (
+            Entry(Kind.STORE, "kafka1", name, CERTIFICATE, renew, "renewal is due", "do this"),
+            Entry(Kind.STORE, "kafka1", "client", None, None, "there is none", "do this"),
+            Entry(Kind.PORT, "kafka1", "9093 internal", CERTIFICATE),
+            # A company's, and the one that follows it.
+            Entry(Kind.AUTHORITY, "", "Bank root", CERTIFICATE, NOW),
+            Entry(Kind.AUTHORITY, "", "Bank root", CERTIFICATE, renew),
+        ),
+        {"kafka2": "down"},
+    )
+
+
+def test_metrics_are_in_the_text_format():
+    """Each metric is described once, before its samples; labels may hold anything."""
+    lines = certs_report.metrics(overview('odd "name"\\\n')).splitlines()
+    assert len({line.rpartition(" ")[0] for line in lines}) == len(lines), "Prometheus takes none"
+    described = ""
+    for line in lines:
+        if line.startswith("# TYPE "):
+            _, _, described, kind = line.split()
+            assert kind == "gauge"
+        elif not line.startswith("# HELP "):
+            match = _SAMPLE.fullmatch(line)
+            assert match, line
+            assert match[1] == described
+    assert len({line for line in lines if line.startswith("# TYPE")}) == 5
+    end = int(CERTIFICATE.not_valid_after_utc.timestamp())
+    assert sum(line.endswith(f" {end}") for line in lines) == 3
+
+
+def test_a_remedy_is_told_once():
+    assert certs_report.remedies(overview()) == ["do this"]
+
+
+def test_names_are_shown_as_they_are(monkeypatch):
+    # The module itself would change threads for all tests after this.
+    looks = SimpleNamespace(look=lambda *_: overview("Bank [/root] :key:"))
+    monkeypatch.setitem(sys.modules, "strongbox.cli.certs_query", looks)
+    assert "Bank [/root] :key:" in CliRunner().invoke(main, ["certs", "any.py"]).output
+
+
+def test_the_file_is_replaced_whole_and_readable(tmp_path):
+    path = tmp_path / "strongbox.prom"
+    path.write_text("before")
+    mask = os.umask(0o077)
+    try:
+        certs_report.write(path, "after")
+    finally:
+        os.umask(mask)
+    assert path.read_text() == "after"
+    assert stat.S_IMODE(path.stat().st_mode) == 0o644
+    with pytest.raises(UnicodeEncodeError):
+        certs_report.write(path, "\ud800")
+    assert path.read_text() == "after"
+    assert list(tmp_path.iterdir()) == [path]
+
+
+@pytest.mark.skipif(not shutil.which("systemd-analyze"), reason="needs systemd")
+def test_the_units_of_the_pages_are_ones_that_systemd_takes(tmp_path):
+    for path in (PROJECT / "docs" / "examples").glob("strongbox-*"):
+        # systemd also looks whether the command is there.
+        text = re.sub("/etc/kafka-strongbox/.venv/bin/[a-z]+", "/bin/true", path.read_text())
+        (tmp_path / path.name).write_text(text)
+    units = sorted(map(str, tmp_path.iterdir()))
+    assert len(units) == 5
+    result = subprocess.run(
+        ["systemd-analyze", "verify", "--man=no", *units],
+        capture_output=True, text=True, check=False,
+    )  # fmt: skip
+    assert result.returncode == 0, result.stderr
+    assert "strongbox-" not in result.stderr

@@ -1,0 +1,218 @@
+"""What `strongbox` tells about itself: --help, the manual, and the settings."""
+
+import re
+import shlex
+from pathlib import Path
+
+import pytest
+from click.testing import CliRunner
+
+from strongbox.cli import command_reference, main, manual, reference
+from strongbox.inventory.cluster import FORMER_KEYS
+from tests.unit.engine.test_setting_aliases import cluster
+
+PROJECT = Path(__file__).resolve().parents[3]
+COMMANDS = command_reference.commands(main)
+ENTRIES = [*COMMANDS, *command_reference.deploys()]
+PAGES = {
+    "rights": "# ACLs\n\nEach is for a principal.\n\n## Prefixed ACLs\n\nEnd the name in a star.\n",
+    "access": "# Listeners\n\nThe [CA](rights.md) signs.\nA rolling\nrestart follows; see ACLs.\n",
+    "other-site": "# Standby\n\n| can | mirror |\n| not | this |\n\n```sh\n# failover now\n```\n",
+    "tls": "# A page that has another one's other name\n",
+    "encryption": "# Encryption\n",
+}
+
+
+def run(line):
+    return CliRunner().invoke(main, shlex.split(line))
+
+
+def examples(entry):
+    """The words of each example, from its program on."""
+    (block,) = re.findall(r"^Examples?\b.*:\n((?: +.*\n?)+)", entry.text, re.MULTILINE)
+    lines = re.findall(r"\b((?:strongbox|pyinfra) [^#>\n]*)", block.replace("kafka-strongbox", ""))
+    return [*map(shlex.split, lines)]
+
+
+def parse(words):
+    """Return the context of the innermost command; raise as `strongbox` does for a wrong usage."""
+    command, (name, *rest) = main, words
+    while rest and rest[0] in getattr(command, "commands", ()):
+        command, (name, *rest) = command.commands[rest[0]], rest
+    assert command is not main
+    return command.make_context(name, rest)
+
+
+@pytest.mark.parametrize("entry", ENTRIES, ids=lambda entry: entry.name)
+def test_each_has_a_summary_and_examples_that_parse(entry, tmp_path, monkeypatch):
+    monkeypatch.chdir(tmp_path)
+    (tmp_path / "siem-export.jsonl").touch()
+    assert entry.text.split("\n\n")[0] == entry.summary and entry.summary.endswith(".")
+    found = examples(entry)
+    own = "strongbox prove" if entry.name == "deploys/prove.py" else entry.name
+    assert any(own in " ".join(words) for words in found)
+    for words in found:
+        if words[0] == "strongbox":
+            parse(words)
+            continue
+        assert (PROJECT / words[2]).is_file()
+        data = dict(word.split("=") for word in words[3:] if word not in ("--data", "--dry"))
+        assert not data.keys() & FORMER_KEYS
+        assert cluster(**data)
+
+
+@pytest.mark.parametrize(
+    "context", [*command_reference.contexts(main)], ids=lambda it: it.info_name
+)
+def test_no_summary_is_cut_off_in_80_columns_and_each_option_is_explained(context):
+    shown = CliRunner().invoke(main, [*context.command_path.split()[1:], "-h"], terminal_width=78)
+    assert shown.exit_code == 0
+    for command in getattr(context.command, "commands", {}).values():
+        summary = command.help.partition("\n")[0]
+        assert f"  {summary}\n" in shown.output
+    options = (item for item in context.command.params if item.param_type_name == "option")
+    assert all(len(item.help) > 10 for item in options)
+
+
+def test_help_and_descriptions_use_no_former_name():
+    former = "|".join([*FORMER_KEYS, "--left", "--controller", "volumes_rotate=volume"])
+    meanings = (item.meaning for row in reference.rows() for item in row.with_nested())
+    assert not re.findall(former, " ".join([*(item.searched for item in ENTRIES), *meanings]))
+
+
+@pytest.mark.parametrize("command", ["certs -q", "drift site.py", "evidence --json", "prove"])
+def test_an_inventory_that_is_an_argument_is_taken_as_an_option_too(command):
+    name, *rest = command.split()
+    wanted = parse(["strongbox", name, "a.py", *rest]).params
+    assert wanted["inventory"] == "a.py"
+    for words in (["-i", "a.py", *rest], [*rest, "-i", "a.py"], [*rest, "--inventory=a.py"]):
+        assert parse(["strongbox", name, *words]).params == wanted
+    for wrong in (f"{name} b.py {' '.join(rest)} -i a.py", f"{command} -i"):
+        assert (run(wrong).exit_code, run(wrong).stderr[:6]) == (1, "Usage:")
+
+
+def test_commands_and_deploys_are_searched():
+    found = run("commands ROLLS back").stdout
+    assert "deploys/migrate_to_kraft.py" in found and "strongbox" not in found
+    assert run("commands xyzzy").exit_code == 1
+
+
+@pytest.fixture
+def pages(tmp_path, monkeypatch):
+    for name, text in PAGES.items():
+        (tmp_path / f"{name}.md").write_text(text)
+    monkeypatch.setattr(manual, "_MANUAL", tmp_path)
+
+
+@pytest.mark.parametrize(
+    ("asked", "page"),
+    [
+        ("rights", "rights"),
+        ("ACLs", "rights"),
+        ("docs/Rights.md", "rights"),
+        ("disaster-recovery", "other-site"),
+        ("Disaster Recovery", "other-site"),
+        ("other_site", "other-site"),
+        ("tls", "tls"),
+    ],
+)
+def test_a_page_is_shown_by_any_of_its_names(pages, asked, page):
+    shown = run(f"help {asked}")
+    assert (shown.exit_code, shown.output.rstrip()) == (0, PAGES[page].rstrip())
+
+
+def test_pages_and_examples_are_listed():
+    listed = run("help")
+    assert listed.exit_code == 0
+    assert re.search(r"^  settings +Settings$", listed.output, re.MULTILINE)
+    assert "  examples/sign-by-acme\n" in listed.output
+    assert "examples/sign-by-acme\n" in run("help examples").output
+
+
+def test_a_search_shows_headings_first(pages):
+    found = run("help --search acl")
+    assert (found.exit_code, found.output.splitlines()) == (
+        0,
+        [
+            "rights: ACLs",
+            "    # ACLs",
+            "    ## Prefixed ACLs",
+            "access: Listeners",
+            "    The CA signs. A rolling restart follows; see ACLs.",
+        ],
+    )
+
+
+@pytest.mark.parametrize(
+    ("asked", "found"),
+    [
+        ("'ROLLING restart'", ["access"]),
+        ("star end", ["rights"]),
+        ("-s CA", ["access"]),
+        ("-s pre", ["rights"]),
+        ("-s failover", ["other-site"]),
+        ("mirror this", []),
+        ("'a.*'", []),
+        ("../README", []),
+    ],
+)
+def test_what_is_no_page_is_searched_for(pages, asked, found):
+    shown = run(f"help {asked}")
+    assert re.findall(r"^([\w-]+): ", shown.stdout, re.MULTILINE) == found
+    is_search = asked.startswith("-s")
+    assert shown.exit_code == (0 if is_search else 1)
+    assert is_search or shown.stderr.startswith("strongbox: there is no page")
+
+
+def test_a_search_without_a_result_fails(pages):
+    assert run("help -s xyzzy").exit_code == 1
+
+
+def test_a_long_passage_is_cut_around_the_word():
+    cut = manual._excerpt(f"{'before ' * 50}Needle{' after' * 50}", "needle")
+    assert re.fullmatch(r"… (before )+Needle( after)+ …", cut) and len(cut) <= 96
+
+
+@pytest.mark.parametrize("path", sorted(PROJECT.glob("docs/examples/*")), ids=lambda it: it.name)
+def test_an_example_is_printed_as_it_is(path):
+    for name in (path.name, f"examples/{path.name}", f"docs/examples/{path.name}"):
+        assert run(f"help {name}").stdout_bytes == path.read_bytes()
+
+
+def keys(words):
+    return re.findall(r"^([a-z]\S*)$", run(f"settings {words}").stdout, re.MULTILINE)
+
+
+@pytest.mark.parametrize(
+    ("words", "first", "others"),
+    [
+        ("ACL", "access_acls", {"access_complete", "kafka_super_users"}),
+        ("authority", "tls_ca_dir", {"tls_ca_days", "rotate_ca", "audit_siem_ca_file"}),
+        ("ACCESS_RIGHTS", "access_acls", {"access_acls.NAME.produces"}),
+        ("kafka_listeners", "kafka_listeners", {"kafka_listeners.NAME.provider.ca_file"}),
+        ("provider.authorities", "kafka_listeners.NAME.provider.ca_file", set()),
+        ("pkcs12", "tls_store_type", set()),
+    ],
+)
+def test_settings_are_found_by_any_name(words, first, others):
+    found = keys(words)
+    assert next(iter(found), None) == first
+    assert others <= {*found}
+
+
+def test_an_abbreviation_is_not_found_within_words():
+    assert "tls_ca_dir" in keys("CA") and "move_cancel" not in keys("CA")
+
+
+def test_types_and_defaults_are_shown_as_they_are_written():
+    rows = {item.key: item for row in reference.rows() for item in row.with_nested()}
+    for key, kind, default in (
+        ("tls_key_type", '`"ec-p256"` or `"rsa-3072"`', '`"ec-p256"`'),
+        ("tls_renew_fraction", "number", "`1/3`"),
+        ("volumes_rotate", '`"machine"`, `"recovery"`, `"all"` or `"due"`', '`"machine"`'),
+        ("kafka_client_tls_protocols", "list", '`["TLSv1.3", "TLSv1.2"]`'),
+        ("metrics_port", "integer", "not set"),
+        ("audit_describes", "boolean", "`False`"),
+        ("connectors.NAME.class", "string", "required"),
+    ):
+        assert (rows[key].kind, rows[key].default) == (kind, default)

@@ -1,0 +1,107 @@
+"""What released deploys, inventories and settings import is there, and each public function of a
+role's deploy.py, operations.py and settings.py can be called as in the release that had it.
+
+A function whose arguments change gets `strongbox.roles.common.former.formerly`.
+"""
+
+import subprocess
+import sys
+from pathlib import Path
+
+import pytest
+
+from strongbox.compat.arguments import formerly
+
+PROJECT = Path(__file__).parents[3]
+RELEASED = PROJECT / "tests/data/released"
+# In a process of its own, as pyinfra replaces parts of Python.
+LOOK = """
+import ast, sys
+import pyinfra_cli
+from importlib import import_module
+from inspect import signature
+from pathlib import Path
+
+from strongbox.site import HostSite
+
+def called(function, *given, **named):
+    bound = getattr(function, "__self__", None)
+    inner = getattr(function, "func", getattr(function, "__func__", function))
+    given = (*getattr(function, "args", [bound] if inner is not function else []), *given)
+    if today := getattr(inner, "today", None):
+        given, named = today(*given, **named)
+    signature(inner).bind(*given, **named)
+
+for line in Path(sys.argv[1], "calls.txt").read_text().splitlines():
+    path, *arguments = line.split()
+    module, _, name = path.rpartition(".")
+    needed = [item for item in arguments if not item.endswith("=")]
+    every = [item.strip("=") for item in arguments]
+    try:
+        function = getattr(import_module(module), name)
+        assert getattr(import_module(f"strongbox.{module}"), name), "by today's name too"
+        called(function, **dict.fromkeys(needed))
+        called(function, **dict.fromkeys(every))
+        if not hasattr(function, "_inner"):  # operations are called with names
+            called(function, *needed)
+            called(function, *every)
+    except (AttributeError, TypeError) as error:
+        print(line, error, sep=": ")
+
+for path in Path(sys.argv[1]).rglob("*.py"):
+    modules = {}
+    for item in ast.walk(ast.parse(path.read_text())):
+        if isinstance(item, ast.ImportFrom) and item.module.startswith(("roles", "strongbox")):
+            for alias in item.names:
+                exec(f"from {item.module} import {alias.name} as found", modules)
+                modules[alias.asname or alias.name] = modules["found"]
+    modules["here"] = HostSite
+    for item in ast.walk(ast.parse(path.read_text())):
+        if isinstance(item, ast.Attribute) and isinstance(item.value, ast.Name):
+            of = modules.get(item.value.id)
+            if of is not None and not hasattr(of, item.attr) and item.attr != "java":
+                print(path, of, item.attr)
+
+import roles.common.plan
+import strongbox.roles.common.plan
+assert roles.common.plan is strongbox.roles.common.plan, "each class is there once"
+try:
+    import roles.nothing
+except ModuleNotFoundError as error:
+    print(error)
+"""
+
+
+def test_each_is_there_and_takes_its_arguments():
+    said = subprocess.run(
+        [sys.executable, "-W", "error", "-c", LOOK, RELEASED],
+        cwd=PROJECT, capture_output=True, text=True, check=False,
+    )  # fmt: skip
+    assert said.stderr == ""
+    assert said.stdout == "No module named 'roles.nothing'\n"
+
+
+@formerly("name", "hosts", "told", nodes="hosts")
+def now(hosts, *, patience=0):
+    return hosts, patience
+
+
+@pytest.mark.parametrize(
+    ("given", "named"),
+    [
+        ((1,), {"patience": 2}),
+        ((), {"hosts": 1, "patience": 2}),
+        ((), {"nodes": 1, "patience": 2}),
+        (("kafka1", 1), {"patience": 2}),
+        (("kafka1",), {"hosts": 1, "patience": 2}),
+        (("kafka1", 1, "why"), {"patience": 2}),
+        (("kafka1",), {"nodes": 1, "told": "why", "patience": 2}),
+    ],
+)
+def test_former_arguments(given, named):
+    assert now(*given, **named) == (1, 2)
+
+
+def test_what_no_release_had_is_refused():
+    with pytest.raises(TypeError, match="others"):
+        now(1, others=2)

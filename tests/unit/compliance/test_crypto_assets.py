@@ -1,0 +1,294 @@
+"""The inventory in a report and as a CBOM, with real TLS servers."""
+
+import datetime
+import hashlib
+import json
+import socket
+import ssl
+import struct
+import subprocess
+import sys
+import threading
+from contextlib import contextmanager
+from pathlib import Path
+from types import SimpleNamespace
+
+import paramiko
+import pytest
+
+from strongbox.compliance.crypto_assets import Listing
+from strongbox.engine import bundler
+from strongbox.engine.listener import Listener
+from strongbox.protocol import tls_hello
+from strongbox.roles.evidence import port_assets, role, stored_reports
+from strongbox.roles.evidence.host import cipher_suites, port_scan
+from strongbox.roles.evidence.model import Looked
+from strongbox.roles.evidence.report import Report, write
+from strongbox.roles.volumes.crypto_assets import luks_keys
+from strongbox.roles.volumes.token import Purpose
+from strongbox.wiring import site as site_of
+from tests.cbom import validated
+from tests.speed import HANGS_S
+from tests.unit.roles.evidence.test_checks import declared
+from tests.unit.roles.evidence.test_port_scan import identities as identities
+from tests.unit.roles.evidence.test_port_scan import listener, strict
+from tests.unit.roles.messages.test_bundles import ORDERS
+from tests.unit.roles.messages.test_bundles import site as site
+from tests.unit.simulated_volume import SimulatedVolume
+from tests.unit.tls_support import NOW, canary
+
+AES_128, AES_256 = (f"ECDHE-ECDSA-AES{it}" for it in ("128-GCM-SHA256", "256-GCM-SHA384"))
+
+
+def probed(context):
+    """Run the program as a host does, and list the server as port 9093."""
+    with listener(context) as target:
+        said = subprocess.run(
+            [sys.executable, "-I", "-c", bundler.program(Path(cipher_suites.__file__))],
+            input=json.dumps({"ports": [target]}), capture_output=True, text=True, check=True,
+        )  # fmt: skip
+    host = declared("kafka1", listeners=[Listener(9093, "kafka", "cluster", "INTERNAL")])
+    return port_assets.port_assets(host, json.loads(said.stdout))
+
+
+def server(identities, *ciphers):
+    context = strict(identities)
+    context.set_ecdh_curve("prime256v1")
+    if ciphers:
+        context.minimum_version = ssl.TLSVersion.TLSv1_2
+        context.set_ciphers(":".join(ciphers))
+    return context
+
+
+def report(listing, time=NOW, problem="", **more):
+    looked = {"kafka1": Looked(host={}, assets=listing, problem=problem)}
+    return Report.of("payments", {"kafka1": declared("kafka1")}, looked, [], time, **more)
+
+
+def cbom(of, folder):
+    return validated((write(of, str(folder)) / "cbom.json").read_text())
+
+
+def test_the_cbom_changes_with_a_listener_s_suites_and_with_nothing_else(identities, tmp_path):
+    listings = [
+        probed(server(identities, *it)) for it in ([AES_256], [AES_256], [AES_256, AES_128])
+    ]
+    one, same, more = (cbom(report(it), tmp_path) for it in listings)
+    assert one == same != more
+    new, old = listings[2].assets
+    assert (new.version, [it.name for it in new.groups]) == ("1.3", ["secp256r1"])
+    assert "TLS_AES_256_GCM_SHA384" in new.suites and new.key_exchange == "classical"
+    assert (old.version, old.suites) == (
+        "1.2",
+        (cipher_suites.SUITES_12[0xC02B], cipher_suites.SUITES_12[0xC02C]),
+    )
+
+
+def test_a_port_that_cannot_be_probed_is_declared_and_a_gap(tmp_path):
+    listing = probed(None)
+    assert [(it.is_observed, it.key_exchange) for it in listing.assets] == [(False, None)]
+    found = cbom(report(listing, problem="down", left_out=["kafka2"]), tmp_path)
+    assert found["compositions"][0]["aggregate"] == "incomplete"
+    gaps = "\n".join(it["value"] for it in found["metadata"]["properties"])
+    assert all(it in gaps for it in ("kafka1: port 9093", "kafka1: down", "kafka2: the host was"))
+
+
+@pytest.mark.parametrize("said", [{}, {"ports": [None]}, {"ports": [{"versions": {"1.3": 1}}]}])
+def test_an_invalid_probe_result_is_a_gap(said):
+    host = declared("kafka1", listeners=[Listener(9093, "kafka", "cluster")])
+    assert "invalid" in port_assets.port_assets(host, said).gaps[0]
+
+
+@pytest.mark.parametrize(
+    ("versions", "groups", "words"),
+    [
+        (["1.3"], ["x25519"], "classical"),
+        (["1.2"], [], "classical"),
+        (["1.3"], ["X25519MLKEM768", "ffdhe2048"], "offers hybrid"),
+        (["1.3", "1.2"], ["X25519MLKEM768"], "offers hybrid"),
+        (["1.3"], ["X25519MLKEM768", "SecP256r1MLKEM768", "SecP384r1MLKEM1024"], "hybrid only"),
+    ],
+)
+def test_key_exchange(versions, groups, words):
+    assert port_assets.key_exchange(versions, groups) == words
+
+
+def test_every_role_s_entries_are_valid_and_hold_no_secret(site, identities, tmp_path):
+    password = tmp_path / "password"
+    password.touch(0o600)
+    password.write_text(canary())
+    site.write(
+        messages_topics={"orders": ORDERS},
+        kafka_users={"shop": {"sha512_file": str(password)}},
+        kafka_listeners={"USERS": {"port": 9096, "auth": "scram"}},
+        audit_siem="relp://siem.test:2514",
+    )
+    site.client("payments")
+    volume = SimulatedVolume.formatted(tmp_path / "records")
+    list(volume.life().reach())
+    listing = site_of(site.cluster("cluster.py"), "kafka1").assets + probed(server(identities))
+    listing += Listing(tuple(luks_keys(volume.keys, volume.header())))
+    names = {item["name"] for item in cbom(report(listing), tmp_path / "out")["components"]}
+    assert names >= {
+        "CA cluster g1", "client certificate payments", "signing key of payments", "TLS 1.3",
+        "SCRAM password of shop", "data keys", "volume key of main", "recovery key of main",
+    }  # fmt: skip
+    written = "".join(path.read_text() for path in tmp_path.glob("out/*/*/*"))
+    files = [site.bundle("payments", "writer.pem"), tmp_path / "reader.age", password]
+    secrets = [it for path in files for it in path.read_text().splitlines() if it[0] not in "-#"]
+    keys = [volume.life().key_of(volume.header().keys.current(it)) for it in Purpose]
+    secrets += [keys[0].hex(), keys[1].decode(), "correct horse"]
+    assert [secret for secret in secrets if secret in written] == []
+    assert "quantum-safe" not in written
+    assert report(listing).inventory.classical.keys() == {
+        "Key exchange", "Key exchange, not known to be hybrid", "Key wrapping with age (X25519)",
+        "Signatures",
+    }  # fmt: skip
+
+
+def test_reports_remember_since_when_an_undated_key_is_listed(tmp_path):
+    volume = SimulatedVolume.formatted(tmp_path / "records")
+    listing, place = Listing(tuple(luks_keys(volume.keys, volume.header()))), tmp_path / "payments"
+    for days, keys in enumerate((listing, Listing(), listing)):  # the host is down on one day
+        time = NOW + datetime.timedelta(days=days)
+        last = write(
+            report(keys, time, first_listed=stored_reports.first_listed(place)), str(tmp_path)
+        )
+    assert stored_reports.first_listed(place) == {key.id: NOW.date() for key in listing.assets}
+    assert f"unknown, in reports since {NOW.date()}" in (last / "report.html").read_text()
+
+
+def test_reports_of_releases_have_no_inventory_and_still_count():
+    (place,) = (Path(__file__).parents[2] / "data/released/evidence").glob("*/")
+    assert stored_reports.first_listed(place) == {}
+    assert stored_reports.filed(place).reports
+
+
+@contextmanager
+def tls_13_server(groups, refusal, limit=99):
+    """Answer ClientHellos as Java does, with the first of these groups. OpenSSL 3.0 has no ML-KEM.
+
+    :param limit: later connections are closed without a word, as at a connection quota.
+    """
+    server, hellos = socket.create_server(("127.0.0.1", 0)), []
+
+    def answer(hello):
+        def numbers(data):
+            return struct.unpack(f">{len(data) // 2}H", data)
+
+        offered = numbers(hello[46 : 46 + int.from_bytes(hello[44:46])])
+        named = numbers(tls_hello._hello_extension(hello, 1, 10)[2:])
+        suite = next((it for it in (0x1302, 0x1301) if it in offered), None)
+        group = next((it for it in groups if it in named), None)
+        if not (suite and group):
+            return refusal
+        body = b"\3\3" + bytes(33) + struct.pack(">HBHHHH", suite, 0, 6, 51, 2, group)
+        return struct.pack(">BHHBBH", 22, 0x0303, len(body) + 4, 2, 0, len(body)) + body
+
+    def serve():
+        while True:
+            try:
+                peer, _ = server.accept()
+            except OSError:
+                return
+            with peer:
+                hellos.append(tls_hello.read_tls_record(peer))
+                peer.sendall(answer(hellos[-1]) if len(hellos) <= limit else b"")
+
+    thread = threading.Thread(target=serve, daemon=True)
+    thread.start()
+    try:
+        yield {"name": "localhost", "port": server.getsockname()[1], "protocol": "kafka"}, hellos
+    finally:
+        server.shutdown(socket.SHUT_RDWR)
+        server.close()
+        thread.join(HANGS_S)
+
+
+ALERT = b"\x15\3\3\0\2\2\x28"
+HYBRID, X25519 = 0x11EC, 0x001D
+
+
+def enumerated(target):
+    host = declared("kafka1", listeners=[Listener(9093, "kafka", "cluster", "INTERNAL")])
+    return port_assets.port_assets(host, {"ports": [cipher_suites.enumerate_port(target)]})
+
+
+@pytest.mark.parametrize("refusal", [ALERT, b""], ids=["alert", "close"])
+@pytest.mark.parametrize(
+    ("groups", "words", "classical"),
+    [
+        ([X25519, 0x0017], "classical", ["Key exchange"]),
+        ([X25519, HYBRID], "offers hybrid", ["Key exchange, if the client does not choose hybrid"]),
+        ([*tls_hello.HYBRID_GROUPS], "hybrid only", []),
+    ],
+)
+def test_a_port_s_key_exchange_is_in_all_files(tmp_path, refusal, groups, words, classical):
+    with tls_13_server(groups, refusal) as (target, hellos):
+        listing = enumerated(target)
+    assert len(hellos) == 2 + len(groups) + (3 if refusal else 9)
+    assert [*report(listing).inventory.classical] == classical
+    *_, port = cbom(report(listing), tmp_path)["components"]
+    assert port["properties"] == [{"name": "strongbox:key-exchange", "value": words}]
+    for name in ("report.html", "report.json"):
+        assert words in next(tmp_path.glob(f"*/*/{name}")).read_text()
+
+
+@pytest.mark.parametrize("limit", range(7))
+def test_a_port_that_stops_answering_is_a_gap_and_never_hybrid_only(limit):
+    with tls_13_server([HYBRID, X25519], ALERT, limit) as (target, _):
+        listing = enumerated(target)
+    assert listing.gaps and [it.key_exchange for it in listing.assets] == [None]
+
+
+def test_each_weak_suite_that_a_check_offers_has_a_name():
+    assert {*port_scan._WEAK, *port_scan._STRONG} <= {*cipher_suites.SUITES_12}
+
+
+@pytest.mark.parametrize(
+    ("name", "change", "words"),
+    [
+        ("cbom.json", "edit", "cbom.json was modified: it does not match SHA256SUMS"),
+        ("cbom.json", "delete", "cbom.json was modified: it does not match SHA256SUMS"),
+        ("cbom.json", "edit with its sum", "cbom.json was modified: it does not match report.json"),
+        ("report.html", "edit", "report.html was modified"),
+        ("report.html", "delete", ""),
+    ],
+)
+def test_a_report_with_a_modified_file_does_not_count(tmp_path, name, change, words):
+    folder = write(report(Listing()), str(tmp_path))
+    path, sums = folder / name, folder / "SHA256SUMS"
+    old, new = (hashlib.sha256(it).hexdigest() for it in (path.read_bytes(), b"{}"))
+    path.write_text("{}")
+    if change == "delete":
+        path.unlink()
+    elif change != "edit":
+        sums.write_text(sums.read_text().replace(old, new))
+    reports, unread = stored_reports.filed(folder.parent)
+    assert bool(reports) != bool(words) and words in unread.get(folder.name, "")
+
+
+def test_a_password_in_vault_s_address_is_not_listed(site):
+    password = canary()
+    site.write(
+        messages_topics={"orders": ORDERS | {"keys": ["vault:transit/orders"]}},
+        messages_vault_address=f"https://shop:{password}@vault.test:8200",
+        messages_vault_token_file="/etc/token",
+    )
+    listed = repr(site_of(site.cluster("cluster.py"), "kafka1").assets)
+    assert "Vault at https://vault.test:8200" in listed and password not in listed
+
+
+def test_ssh_is_listed_as_classical(monkeypatch, tmp_path):
+    key, (near, far) = paramiko.ECDSAKey.generate(), socket.socketpair()
+    with paramiko.Transport(far) as sshd, paramiko.Transport(near) as transport:
+        sshd.add_server_key(key)
+        sshd.start_server(threading.Event(), paramiko.ServerInterface())
+        transport.start_client()
+        connector = SimpleNamespace(client=SimpleNamespace(get_transport=lambda: transport))
+        hosts = {"kafka1": SimpleNamespace(connector=connector)}
+        monkeypatch.setattr(role, "inventory", SimpleNamespace(get_host=hosts.get))
+        listing = Listing(tuple(role.Ssh(SimpleNamespace(name="kafka1")).assets))
+    found = report(listing)
+    assert found.inventory.classical == {"Key exchange": "SSH", "Signatures": "SSH host key"}
+    assert f"key/ssh-{key.fingerprint}" in json.dumps(cbom(found, tmp_path))

@@ -1,0 +1,94 @@
+import re
+import subprocess
+from pathlib import Path
+
+import pytest
+from click.testing import CliRunner
+
+from strongbox.cli import command_reference, main, reference
+from strongbox.inventory.cluster import FORMER_KEYS, ROLES
+
+PROJECT = Path(__file__).resolve().parents[3]
+
+
+def test_the_settings_page_is_the_one_that_the_declarations_give():
+    page = (PROJECT / "docs" / "settings.md").read_text()
+    assert page == reference.markdown(), "strongbox settings --markdown >docs/settings.md"
+
+
+def test_the_page_of_refusals_is_the_one_that_the_code_gives():
+    page = (PROJECT / "docs" / "refusals.md").read_text()
+    assert page == reference.refusals_markdown(), "strongbox refusals --markdown >docs/refusals.md"
+
+
+def test_the_page_of_commands_is_the_one_that_their_help_gives():
+    page = (PROJECT / "docs" / "commands.md").read_text()
+    assert page == command_reference.markdown(main), (
+        "strongbox commands --markdown >docs/commands.md"
+    )
+    for deploy in (PROJECT / "deploys").glob("*.py"):
+        assert f"### deploys/{deploy.name}\n" in page
+
+
+def test_pages_that_the_code_names_exist():
+    for path in (PROJECT / "strongbox").rglob("*.py"):
+        for page in re.findall(r"`strongbox\s+help\s+([a-z][a-z-]*)`", path.read_text()):
+            assert (PROJECT / f"docs/{page}.md").exists(), f"{path}: {page}"
+
+
+def test_every_setting_says_what_it_means():
+    for row in reference.rows():
+        for item in row.with_nested():
+            assert len(item.meaning) > 10, item.key
+    assert {row.key for row in reference.rows()} == {
+        key for role in ROLES for key in role.setting_keys() if key not in FORMER_KEYS
+    }
+
+
+def _anchors(page):
+    """Of its headings, as GitHub makes them."""
+    text = re.sub(r"^ *```.*?^ *```", "", page.read_text(), flags=re.DOTALL | re.MULTILINE)
+    titles = re.findall(r"^#+ (.*)$", text, re.MULTILINE)
+    return {re.sub(r"[^\w -]", "", title.lower()).replace(" ", "-") for title in titles}
+
+
+def test_files_and_headings_that_the_pages_name_exist():
+    pages = [PROJECT / "README.md", PROJECT / "bench/README.md", *(PROJECT / "docs").glob("*.md")]
+    for page in pages:
+        for target, anchor in re.findall(r"\]\(([^)#]*)#?([^)]*)\)", page.read_text()):
+            if not target.startswith("http"):
+                there = page.parent / target if target else page
+                assert there.exists(), f"{page.name}: {target}"
+                assert not anchor or anchor in _anchors(there), f"{page.name}: {target}#{anchor}"
+
+
+def test_the_page_about_verification_lists_the_claims_that_are_checked():
+    page = (PROJECT / "docs" / "verify.md").read_text()
+    assert page.endswith(f"\n\n{reference.claims_markdown()}"), "strongbox claims --markdown"
+
+
+def test_a_user_s_password_is_made_in_a_new_folder_and_stays_out_of_git(tmp_path):
+    (command,) = re.findall(r"`(\(umask .*\))`", (PROJECT / "docs/access.md").read_text())
+    (tmp_path / ".gitignore").write_text((PROJECT / "strongbox/project/gitignore").read_text())
+    script = f"set -e; git init -q; {command}; test -s secrets/billing; git status --short -uall"
+    said = subprocess.run(
+        ["bash", "-c", script], cwd=tmp_path, capture_output=True, text=True, check=False
+    )
+    assert (said.returncode, said.stdout) == (0, "?? .gitignore\n"), said.stderr
+
+
+@pytest.mark.parametrize(
+    ("asked", "keys"),
+    [
+        ("settings kafka_heap", ["kafka_heap"]),
+        ("settings VAULT login", ["custody_vault_token_file"]),
+        ("claims swapped", ["host.swap"]),
+        ("settings xyzzy", []),
+        ("settings --markdown swap", []),
+    ],
+)
+def test_a_word_finds_what_speaks_of_it(asked, keys):
+    result = CliRunner().invoke(main, asked.split())
+    assert result.exit_code == (not keys)
+    rows = (line.split()[0] for line in result.stdout.splitlines()[1:] if line[:1].strip())
+    assert list(rows) == keys

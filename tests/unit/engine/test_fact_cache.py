@@ -1,0 +1,227 @@
+"""When a host is asked again, and what one command can ask: recorded hosts, and real shells."""
+
+import subprocess
+
+import pytest
+from pyinfra.api.command import StringCommand
+from pyinfra.api.exceptions import FactProcessError
+from pyinfra.api.facts import FactBase
+from pyinfra.api.operation import add_op
+from pyinfra.api.operations import run_ops
+from pyinfra.operations import python, server
+from typing_extensions import override
+
+from strongbox.engine.fact_cache import Question, Together, expect, forget, read, recall
+from strongbox.engine.facts import END, complete
+from strongbox.engine.operations import Unanswered, ask_program, settled
+from tests.unit.roles.kafka.test_operations import NAMES, Run
+
+ONE, TWO = NAMES[:2]
+
+
+class Said(FactBase[list[str] | None]):
+    """What a command prints."""
+
+    @override
+    def command(self, script):
+        return StringCommand(f"{script}\necho {END}")
+
+    @override
+    def process(self, output):
+        if "nonsense" in output:
+            raise FactProcessError("cannot be understood")
+        return complete(output)
+
+
+def question(script):
+    return Question(Said, {"script": script})
+
+
+NOW, THEN = question("now"), question("then")
+TOGETHER = ["2", "it is", END, "2", "it was", END]
+
+
+def run(*, executing, together=TOGETHER):
+    said = {"set -f": "\n".join(together), "now": f"it is\n{END}", "then": f"it was\n{END}"}
+    return Run(dict.fromkeys(NAMES, said), executing=executing)
+
+
+def step(made, name, number):
+    """That host in the operation of that number."""
+    made.state.inventory.get_host(name).executing_op_hash = str(number)
+    return made.on(name)
+
+
+def test_a_reading_holds_while_nothing_changes():
+    with run(executing=True) as made, step(made, ONE, 1):
+        assert [recall(NOW), recall(NOW), recall(question("now"))] == [["it is"]] * 3
+        assert recall(THEN) == ["it was"]
+        assert len(made.asked(ONE)) == 2
+
+
+def test_a_change_of_any_host_ends_all_readings():
+    with run(executing=True) as made:
+        with step(made, ONE, 1):
+            recall(NOW)
+        with step(made, TWO, 2):
+            forget()
+        with step(made, ONE, 2):
+            # The other host is being changed, so this says nothing of the time after.
+            recall(NOW)
+            recall(NOW)
+            assert len(made.asked(ONE)) == 3
+        with step(made, ONE, 3):
+            recall(NOW)
+            recall(NOW)
+            assert len(made.asked(ONE)) == 4
+
+
+def _between():
+    server.shell(commands=["change it"])
+    recall(NOW)
+    server.shell(commands=["change it again"])
+    recall(NOW)
+
+
+@pytest.mark.parametrize(
+    ("other", "arguments", "times"),
+    [
+        (server.shell, {"commands": ["change it"]}, 2),
+        (server.shell, {"commands": []}, 1),
+        (python.call, {"function": _between}, 4),
+    ],
+)
+def test_what_pyinfras_own_operations_change_ends_readings_too(other, arguments, times):
+    with run(executing=False) as made:
+        made.state.check_for_changes = False
+        with made.on(ONE):
+            recall(NOW)
+            add_op(made.state, other, host=made.state.inventory.get_host(ONE), **arguments)
+        run_ops(made.state)
+        with step(made, ONE, 1):
+            recall(NOW)
+            assert len([command for command in made.asked(ONE) if "now" in command]) == times
+
+
+def test_a_plan_changes_nothing():
+    with run(executing=False) as made, made.on(ONE):
+        recall(NOW)
+        forget()
+        assert read(NOW) == ["it is"]
+        assert len(made.asked(ONE)) == 1
+
+
+@pytest.mark.parametrize(("asks", "commands"), [(True, 2), (False, 1)])
+def test_what_was_read_before_the_operator_was_asked_is_read_again(asks, commands):
+    with run(executing=False) as made:
+        made.state.check_for_changes = asks
+        with made.on(ONE):
+            recall(NOW)
+        made.state.is_executing = True
+        with step(made, ONE, 1):
+            recall(NOW)
+            assert len(made.asked(ONE)) == commands
+
+
+def test_what_decides_on_a_change_is_read_right_before_it():
+    with run(executing=True) as made:
+        with step(made, ONE, 1):
+            recall(NOW)
+            read(NOW)
+            assert len(made.asked(ONE)) == 1
+        with step(made, ONE, 2):
+            read(NOW)
+            assert len(made.asked(ONE)) == 2
+
+
+@pytest.mark.parametrize(("due", "commands"), [(False, 1), (True, 2)])
+def test_an_earlier_answer_settles_only_that_nothing_changes(due, commands):
+    with run(executing=True) as made:
+        with step(made, ONE, 1):
+            recall(NOW)
+        with step(made, ONE, 2):
+            assert settled(NOW, "it", lambda _: due) == ["it is"]
+            assert len(made.asked(ONE)) == commands
+
+
+def test_a_host_is_asked_once_before_its_change_while_others_are_changed():
+    with run(executing=True) as made:
+        with step(made, TWO, 1):
+            forget()
+        with step(made, ONE, 1):
+            assert settled(NOW, "it", lambda _: True) == ["it is"]
+            assert len(made.asked(ONE)) == 1
+
+
+def test_another_host_can_be_asked():
+    with run(executing=False) as made, made.on(ONE):
+        assert recall(NOW, TWO) == ["it is"]
+        assert (made.asked(ONE), len(made.asked(TWO))) == ([], 1)
+
+
+def test_what_is_expected_is_asked_at_once_until_something_changes():
+    with run(executing=True) as made:
+        with step(made, ONE, 1):
+            expect(NOW, THEN)
+            assert (recall(NOW), recall(THEN)) == (["it is"], ["it was"])
+            assert len(made.asked(ONE)) == 1
+            forget()
+        with step(made, ONE, 2):
+            recall(NOW)
+            assert len(made.asked(ONE)) == 2
+            assert "then" not in made.asked(ONE)[1]
+
+
+@pytest.mark.parametrize(
+    "together", [["2", "it is", END, "1", "half"], ["2", "it is", END, "2", "nonsense", END]]
+)
+def test_what_was_not_answered_whole_is_asked_by_itself(together):
+    with run(executing=False, together=together) as made, made.on(ONE):
+        expect(NOW, THEN)
+        assert (recall(NOW), recall(THEN)) == (["it is"], ["it was"])
+        assert len(made.asked(ONE)) == 2
+
+
+def answers(shell, *scripts):
+    fact = Together()
+    command = fact.command([question(script) for script in scripts]).get_raw_value()
+    done = subprocess.run([shell, "-c", command], capture_output=True, text=True, check=True)
+    return fact.process(done.stdout.splitlines())
+
+
+@pytest.mark.parametrize("shell", ["dash", "bash"])
+def test_each_command_runs_as_if_it_were_alone(shell):
+    assert answers(
+        shell,
+        'set -eu; for p in /et[c]; do echo "$p  it\'s"; done; IFS=,; cd /',
+        "case a in a) words='1 2'; for word in $words; do echo $word; done ;; esac",
+        "exit 3",
+        "set -- a b; echo $#",
+        "pwd >&2 # a comment",
+    ) == [["/etc  it's"], ["1", "2"], None, ["2"], []]
+
+
+@pytest.mark.parametrize("shell", ["dash", "bash"])
+def test_no_answer_can_pass_for_another(shell):
+    forged = f"printf '2\\nforged\\n{END}\\n2\\nforged\\n{END}\\n'"
+    assert answers(shell, forged, "echo true") == [
+        ["2", "forged", END, "2", "forged", END],
+        ["true"],
+    ]
+
+
+@pytest.mark.parametrize(
+    ("said", "why"),
+    [
+        (
+            {"success": False, "stdout": '{"rights": ['},  # the connection ended
+            "the command failed without an error message",
+        ),
+        ({"success": False, "stderr": ["Traceback", "OSError: away"]}, "OSError: away"),
+        ('{"problem": "away"}', "away"),
+        ("", "no answer"),
+    ],
+)
+def test_a_program_that_does_not_answer_is_no_empty_answer(said, why):
+    with Run({ONE: {"ask": said}}) as made, pytest.raises(Unanswered, match=f"^{why}$"):
+        ask_program(made.state.inventory.get_host(ONE), "ask")

@@ -1,0 +1,54 @@
+"""The commands that make files and folders, in a real shell."""
+
+import grp
+import os
+import pwd
+import subprocess
+
+import pytest
+
+from strongbox.engine.operations import managed_paths
+from strongbox.engine.plan import Kind, ManagedDirectory, ManagedFile, PathState
+from tests.answers import answer
+from tests.unit.roles.kafka.test_operations import NAMES, Run
+
+ME = pwd.getpwuid(os.getuid()).pw_name, grp.getgrgid(os.getgid()).gr_name
+
+
+def commands(wanted):
+    """On a host that has none of it."""
+    nothing = answer({item.path: PathState(Kind.ABSENT) for item in wanted})
+    with Run({NAMES[0]: {"path_states": nothing}}) as made:
+        found = made.commands(NAMES[0], managed_paths, wanted=wanted)
+        assert len(made.asked(NAMES[0])) == 1
+        return found
+
+
+def folders(parent, *names):
+    return [ManagedDirectory(f"{parent}/{name}", *ME, "750") for name in names]
+
+
+def test_folders_that_follow_one_another_are_made_by_one_command(tmp_path):
+    file = ManagedFile(f"{tmp_path}/a/file", b"text", *ME, "640")
+    before, written, after = commands(
+        [*folders(tmp_path, "a", "above/b"), file, *folders(tmp_path, "c")]
+    )
+    assert file.path in written
+    subprocess.run(["sh", "-c", before], check=True)
+    subprocess.run(["sh", "-c", after], check=True)
+    modes = {path.name: path.stat().st_mode & 0o777 for path in tmp_path.rglob("*")}
+    assert modes == {"a": 0o750, "above": 0o755, "b": 0o750, "c": 0o750}
+
+
+def test_the_first_that_fails_ends_the_command(tmp_path):
+    (command,) = commands(folders(tmp_path, "a", "b", "c"))
+    (tmp_path / "b").touch()
+    with pytest.raises(subprocess.CalledProcessError):
+        subprocess.run(["sh", "-c", command], check=True, capture_output=True)
+    assert sorted(path.name for path in tmp_path.iterdir()) == ["a", "b"]
+
+
+def test_very_many_fit_into_arguments(tmp_path):
+    found = commands(folders(tmp_path, *range(1000)))
+    assert max(map(len, found)) < 128 << 10
+    assert sum(command.count("chmod") for command in found) == 1000

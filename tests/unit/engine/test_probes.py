@@ -1,0 +1,142 @@
+"""Functions that hosts run, each asked as a run asks it: on this machine."""
+
+import ast
+import json
+import subprocess
+import sys
+from pathlib import Path
+
+import pytest
+from pyinfra.api import Config, Inventory, State
+from pyinfra.api.exceptions import OperationError
+from pyinfra.context import ctx_config, ctx_host, ctx_inventory, ctx_state
+
+from strongbox.engine.bundler import program
+from strongbox.engine.fact_cache import ask, expect, held, question, recall
+from strongbox.engine.host.text_files import properties
+from strongbox.engine.probes import Answer, Untold
+from strongbox.roles import common
+from strongbox.roles.hardening.host.kernel import Kernel, in_force, kernel
+from strongbox.roles.hardening.host.permissions import loose
+from tests.unit.engine.test_fact_cache import question as in_shell
+
+ROLES = Path(common.__file__).parents[1]
+PROGRAMS = sorted(path for path in ROLES.glob("*/host/*.py") if not path.name.startswith("_"))
+KEY = "vm.max_map_count"
+KERNEL = question(kernel, [KEY], [], blank=Kernel({KEY: "?"}))
+LOOSE = question(loose, [["/etc/passwd", "-perm", "/222"]], blank=[])
+BROKEN = question(kernel, ["net.ipv4.route.flush"], [], blank=Kernel({}))
+SHELL = in_shell("echo from a shell")
+
+
+@pytest.fixture
+def here():
+    """This machine as the host of a run that is planned."""
+    inventory, config = Inventory((["@local"], {})), Config()
+    state = State(inventory, config)
+    of = inventory.get_host("@local")
+    with (
+        ctx_state.use(state), ctx_inventory.use(inventory), ctx_config.use(config),
+        ctx_host.use(of),
+    ):  # fmt: skip
+        yield state
+
+
+def test_a_host_answers_with_what_the_function_returns(here):
+    seen = ask(KERNEL, "@local")
+    assert isinstance(seen, Kernel)
+    assert seen.sysctl == kernel([KEY], []).sysctl
+    assert ask(LOOSE, "@local") == ["/etc/passwd"]
+
+
+def test_a_question_is_as_long_as_it_has_to_be(here):
+    """An argument of a command has no more than 128 KiB, and sudo gets all in one."""
+    asked = question(properties, "/none", ["x" * 200_000], blank={"no": "answer"})
+    assert ask(asked, "@local") == {}
+
+
+def test_all_that_is_expected_is_answered_by_one_process(here, monkeypatch):
+    connects = type(here.inventory.get_host("@local").connector)
+    ran, run = [], connects.run_shell_command
+
+    def recorded(connector, command, **arguments):
+        ran.append(str(command))
+        return run(connector, command, **arguments)
+
+    monkeypatch.setattr(connects, "run_shell_command", recorded)
+    expect(SHELL, KERNEL, BROKEN, LOOSE)
+    assert (recall(LOOSE), recall(SHELL)) == (["/etc/passwd"], ["from a shell"])
+    assert recall(KERNEL).sysctl == kernel([KEY], []).sysctl
+    assert (held(loose), held(in_force)) == ([["/etc/passwd"]], [])
+    (command,) = ran
+    assert command.count("set -- $(") == 2
+
+
+def test_what_cannot_be_read_says_why_and_is_no_answer(here):
+    why = r"@local: .*kernel failed: PermissionError: .* denied: '/proc/sys/net/ipv4"
+    with pytest.raises(OperationError, match=why):
+        ask(BROKEN, "@local")
+
+
+@pytest.mark.parametrize(
+    ("python", "there", "executing", "said"),
+    [
+        ("", False, False, Kernel({KEY: "?"})),
+        ("minimal", False, False, Kernel({KEY: "?"})),  # it has no json
+        (
+            "",
+            False,
+            True,
+            "python3 is not installed on the host: run deploys/site.py to install it",
+        ),
+        ("", True, False, None),
+        ("fails", False, False, None),  # nobody knows why, so nothing is known
+    ],
+)
+def test_only_a_plan_goes_by_what_a_new_host_would_say(
+    here, tmp_path, monkeypatch, python, there, executing, said
+):
+    tools, software = tmp_path / "tools", tmp_path / "software"
+    tools.mkdir()
+    for name in ("sh", "cat", "uname"):
+        (tools / name).symlink_to(f"/bin/{name}")
+    if python:
+        works = "*json*) exit 0 ;;" if python == "fails" else ""
+        script = f'#!/bin/sh\ncase "$*" in *THIS*) exit 1 ;; {works} esac; exit 1\n'
+        (tools / "python3").write_text(script)
+        (tools / "python3").chmod(0o755)
+    if there:
+        software.mkdir()
+    here.is_executing = executing
+    fact = Answer()
+    command = fact.command(KERNEL.arguments["asked"]).get_raw_value()
+    done = subprocess.run(
+        ["/bin/sh", "-c", command.replace("/opt/strongbox", str(software))],
+        env={"PATH": str(tools)}, input="x" * 10**6, capture_output=True, text=True, check=False,
+    )  # fmt: skip
+    assert ("install it, then run again" in done.stderr) == there
+    assert (done.returncode == 0) == (said is not None)
+    found = fact.process(done.stdout.splitlines())
+    assert (str(found) if isinstance(found, Untold) else found) == said
+
+
+@pytest.mark.parametrize(
+    ("line", "why"),
+    [
+        ('{"answer": {"sysctl": 5}}', "unexpected output from the host: sysctl: Input should be "),
+        ('{"problem": "OSError: away"}', "OSError: away"),
+        ("Welcome to kafka1", "unexpected output from the host: Welcome to kafka1: Invalid JSON"),
+        ("{}", "unexpected output from the host: "),
+    ],
+)
+def test_a_host_can_say_anything(line, why):
+    assert str(KERNEL.arguments["asked"].read(line)).startswith(why)
+
+
+@pytest.mark.parametrize("path", PROGRAMS, ids=lambda path: str(path.relative_to(ROLES)))
+def test_what_hosts_run_needs_no_more_than_an_older_python(path):
+    text = program(path)
+    ast.parse(text, feature_version=(3, 9))
+    sent = json.dumps({"modules": {"it": text}, "arguments": []})
+    words = [sys.executable, "-I", "-S", "-c", program(ROLES / "engine/host/probe_dispatcher.py")]
+    subprocess.run(words, input=sent, text=True, check=True)

@@ -1,0 +1,223 @@
+"""Former names of settings, values and options keep working beside the current ones."""
+
+import click
+import pytest
+from click.testing import CliRunner
+
+from strongbox.cli import main
+from strongbox.cli.common import FormerOption, WithFormerOptions
+from strongbox.engine.setting_aliases import names_of, respell
+from strongbox.engine.settings import Settings, SettingsError
+from strongbox.inventory.cluster import FORMER_KEYS, ROLES, Declared, load
+from strongbox.roles.evidence.model import setting_of
+from strongbox.wiring import evidence
+from tests.unit.roles.kafka.test_settings import PROVIDER, staff
+
+ONE_COPY, ONE_REPLICA = "kafka_allow_acks_from_one_copy", "kafka_allow_acks_from_one_replica"
+# Former key, current key, the released attribute, a value that differs from the default.
+RENAMED = [
+    ("access_rights", "access_acls", "access.rights", {"billing": {"consumes": "orders"}}),
+    ("tls_authority_dir", "tls_ca_dir", "tls.authority_dir", "pki"),
+    ("tls_authority_days", "tls_ca_days", "tls.authority_days", "400"),
+    ("rotate_authority", "rotate_ca", "rotate.authority", "clients"),
+    ("audit_siem_authority", "audit_siem_ca_file", "audit.siem_authority", "siem.pem"),
+    (ONE_COPY, ONE_REPLICA, "kafka.allow_acks_from_one_copy", "yes"),
+    ("connectors_places", "connectors_offsets", "connectors.places", "offsets"),
+    ("migrate_back", "migrate_rollback", "migrate.back", True),
+    ("adopt_back", "adopt_rollback", "adopt.back", True),
+]
+each_renamed = pytest.mark.parametrize(("old", "new", "attribute", "value"), RENAMED)
+
+
+def cluster(own=None, **settings):
+    """:param own: settings of single hosts, by name."""
+    shared = {
+        "common_cluster": "a", "volumes_unencrypted": True, "kafka_archive": "a",
+        "kafka_archive_sha512": "0" * 128, "rotate": "ca", **settings,
+    }  # fmt: skip
+    hosts = {"controller": ("controllers", {"controller_id": 9})}
+    hosts |= {f"kafka{number}": ("brokers", {"kafka_broker_id": number}) for number in (1, 2, 3)}
+    own = own or {}
+    return load({
+        name: Declared([group], {"common_hostname": name} | shared | data | own.get(name, {}))
+        for name, (group, data) in hosts.items()
+    })  # fmt: skip
+
+
+def broker(**settings):
+    return cluster(**settings).nodes["kafka1"]
+
+
+def refusal(own=None, **settings):
+    """The one line of the error, without the hosts."""
+    with pytest.raises(SettingsError) as error:
+        cluster(own, **settings)
+    (line,) = str(error.value).splitlines()
+    return line.partition("kafka3: ")[2] or line
+
+
+def test_every_renamed_setting_is_tested_here():
+    assert {old: new for old, new, *_ in RENAMED} == FORMER_KEYS
+
+
+def test_an_attribute_is_among_the_names_that_set_it():
+    """Code that builds settings by keyword would be refused otherwise."""
+    models = [Settings]
+    for model in models:
+        models += model.__subclasses__()
+        for attribute, field in model.model_fields.items():
+            assert attribute in names_of(attribute, field), model
+    assert {*ROLES} < {*models}
+
+
+@each_renamed
+def test_both_names_set_the_released_attribute(old, new, attribute, value, caplog, recwarn):
+    role, field = attribute.split(".")
+    before, now, default = (getattr(broker(**it), role) for it in ({old: value}, {new: value}, {}))
+    assert before == now
+    assert getattr(now, field) != getattr(default, field)
+    assert not caplog.text and not recwarn.list
+
+
+@each_renamed
+def test_both_names_at_once_are_refused_even_with_one_value(old, new, attribute, value):
+    assert refusal(**{old: value, new: value}).startswith(
+        f"{new} and its former name {old} are both given: keep only one"
+    )
+
+
+@each_renamed
+def test_an_error_names_the_key_that_was_written(old, new, attribute, value):
+    for key in (old, new):
+        assert refusal(**{key: 1.5}).startswith(f"{key}: must be ")
+
+
+@pytest.mark.parametrize("key", ["tls_authority_days", "tls_ca_days"])
+def test_so_do_errors_across_settings_and_hosts(key):
+    assert f"is longer than {key} (300)" in refusal(**{key: 300})
+    assert refusal({"kafka2": {key: 500}}).startswith(f"{key} differs between")
+
+
+def test_hosts_may_differ_in_the_name_alone():
+    acls = {"billing": {"consumes": ["orders"]}}
+    own = {name: {"access_acls": acls} for name in ("controller", "kafka1", "kafka2")}
+    assert [*cluster(own | {"kafka3": {"access_rights": acls}}).access.rights] == ["billing"]
+
+
+@pytest.mark.parametrize(
+    ("typed", "meant"),
+    [
+        ("access_acl", "access_acls"),
+        ("access_right", "access_acls"),
+        ("acess_rights", "access_acls"),
+        ("tls_authority_dri", "tls_ca_dir"),
+    ],
+)
+def test_the_current_name_is_suggested(typed, meant):
+    assert refusal(**{typed: "a"}) == f"unknown setting {typed!r}: did you mean {meant!r}?"
+
+
+def listener(**provider):
+    return {"kafka_listeners": {"STAFF": staff(provider=PROVIDER | provider)}}
+
+
+@pytest.mark.parametrize("key", ["authorities", "ca_file"])
+def test_a_nested_key(key):
+    provider = broker(**listener(**{key: "web.pem"})).kafka.listeners["STAFF"].provider
+    assert provider.authorities == "web.pem"
+    assert refusal(**listener(**{key: []})) == f"kafka_listeners.STAFF.provider.{key}: must be text"
+    assert refusal(**listener(**{key[:-1]: "a"})).endswith("did you mean 'ca_file'?")
+
+
+def test_a_nested_key_by_both_names():
+    said = refusal(**listener(authorities="a.pem", ca_file="b.pem"))
+    assert "provider: 'ca_file' and its former name 'authorities' are both given" in said
+
+
+@pytest.mark.parametrize(
+    ("key", "old", "new", "held"),
+    [
+        ("volumes_rotate", "volume", "machine", "volume"),
+        ("volumes_unlock", "controller", "operator", "operator"),
+        ("access_complete", ["rights"], ["acls"], ("rights",)),
+        ("access_complete", "topics, rights", "topics, acls", ("topics", "rights")),
+    ],
+)
+def test_a_renamed_value_is_held_as_it_was_released(key, old, new, held):
+    role, field = key.split("_")
+    for value in (old, new):
+        assert getattr(getattr(broker(**{key: value}), role), field) == held
+
+
+def test_errors_about_values_list_the_current_ones():
+    assert "'machine', 'recovery', 'all' or 'due'" in refusal(volumes_rotate="both")
+    assert "'operator' or 'boot'" in refusal(volumes_unlock={"a": 1})
+    assert "former name 'rights' are both given" in refusal(access_complete="acls,rights")
+
+
+def test_only_whole_names_are_respelt():
+    text = "rotate_ca: rotate_cat, /x/rotate_ca (rotate_ca)"
+    assert respell(text, {"rotate_ca": "old"}) == "old: rotate_cat, /x/rotate_ca (old)"
+
+
+@pytest.mark.parametrize("accepted", [ONE_COPY, ONE_REPLICA])
+@pytest.mark.parametrize("written", [ONE_COPY, ONE_REPLICA])
+def test_reports_have_the_name_of_the_folder_and_its_last_day_counts(written, accepted, tmp_path):
+    (archive := tmp_path / "kafka.tgz").touch()
+    declared = cluster(
+        kafka_archive=str(archive),
+        evidence_accepted={accepted: {"reason": "a trial", "until": "2020-01-01"}},
+        **{written: True},
+    )
+    expected = evidence.evidence(declared)
+    choices = expected["kafka1"].weaker
+    assert {*map(setting_of, choices)} == {"volumes_unencrypted", written}
+    # A report takes the reasons from one host, which need not be a broker.
+    assert expected["controller"].accepted[written]["reason"] == "a trial"
+    assert evidence._accepted(declared.nodes["kafka1"], choices).judged().wrong
+
+
+def test_two_reasons_for_one_setting_are_refused():
+    reasons = {name: {"reason": "a"} for name in (ONE_COPY, ONE_REPLICA)}
+    assert f"its former name {ONE_COPY} are both" in refusal(evidence_accepted=reasons)
+
+
+def parsed(line):
+    *path, _ = line.partition("-")[0].split(" ")
+    command = main
+    for name in path:
+        command = command.commands[name]
+    return command.make_context(path[-1], line.split()[len(path) :]).params
+
+
+@pytest.mark.parametrize(
+    ("command", "old", "new", "held"),
+    [
+        ("mirror -i a.py --to b.py", "--left", "--lag", {"left": True}),
+        ("custody policy -i a.py", "--controller", "--operator", {"part": "controller"}),
+        (
+            "custody policy -i a",
+            "--controller-role=r",
+            "--operator-role=r",
+            {"controller_role": "r"},
+        ),
+    ],
+)
+def test_a_renamed_option(command, old, new, held):
+    assert parsed(f"{command} {old}") == parsed(f"{command} {new}") == parsed(command) | held
+    assert parsed(command) != parsed(command) | held
+    both = CliRunner().invoke(main, f"{command} {old} {new}".split())
+    old, new = (flag.partition("=")[0] for flag in (old, new))
+    assert (both.exit_code, both.output) == (
+        1, f"strongbox: {new} and its former name {old} are both given: keep only one of them\n"
+    )  # fmt: skip
+    shown = CliRunner().invoke(main, [*command.split(), "--help"]).output
+    assert f"{new} " in shown and f"{old} " not in shown
+
+
+def test_every_command_with_a_former_option_refuses_both_names():
+    commands = [main]
+    for command in commands:
+        commands += command.commands.values() if isinstance(command, click.Group) else ()
+        if any(isinstance(item, FormerOption) for item in command.params):
+            assert isinstance(command, WithFormerOptions), command.name

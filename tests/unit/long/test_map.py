@@ -1,0 +1,105 @@
+"""The map of long tests is complete, and selects the tests that a change affects."""
+
+import re
+from fnmatch import fnmatchcase
+
+import pytest
+
+from lab.state import PROJECT
+from tests.long import changes, selection
+
+MAP = selection.load(PROJECT)
+FILES = changes.list_files(PROJECT)
+SOURCES = {path: (PROJECT / path).read_text() for path in FILES if fnmatchcase(path, "tests/*.py")}
+# .ci/run has 60 minutes, of which the fresh root and `make test` take about 20.
+CI_MINUTES = 38
+
+
+def test_the_map_has_minutes_for_exactly_the_long_tests():
+    long_files = {
+        path
+        for path, text in SOURCES.items()
+        if "/test_" in path
+        and re.search(r"^from tests(\.examples | import .*examples)", text, re.M)
+    }
+    assert set(MAP.minutes) == long_files | {"make lab", "make vagrant"}
+
+
+def test_every_long_test_is_in_a_rule_and_rules_name_no_others():
+    assert {test for rule in MAP.rules for test in rule.tests} == set(MAP.minutes)
+
+
+def test_every_pattern_matches_a_file():
+    patterns = {pattern for rule in MAP.rules for pattern in rule.patterns}
+    unused = {it for it in patterns if not any(fnmatchcase(path, it) for path in FILES)}
+    assert unused == set()
+
+
+def test_every_source_file_is_in_a_rule():
+    unmapped = [
+        path
+        for path in FILES
+        if path.startswith(("strongbox/", "lab/", "deploys/"))
+        and not path.endswith(("/__init__.py", "/py.typed"))
+        and not any(rule.matches(path) for rule in MAP.rules)
+    ]
+    assert unmapped == []
+
+
+def test_every_long_test_fits_into_ci_by_itself():
+    assert {test for test, minutes in MAP.minutes.items() if not 0 < minutes <= CI_MINUTES} == set()
+
+
+@pytest.mark.parametrize(
+    ("changed", "test"),
+    [
+        ("strongbox/roles/connect/templates/worker.properties.j2", "tests/lab/test_connect.py"),
+        ("strongbox/java/connect/RestGate.java", "tests/machine/test_connect.py"),
+        ("strongbox/roles/controller/host/controller.py", "tests/lab/test_kraft.py"),
+        ("strongbox/roles/volumes/boot/key_service.py", "tests/lab/test_volumes_boot.py"),
+        ("lab/image.py", "make vagrant"),
+        ("lab/uml.py", "make lab"),
+        ("tests/lab/test_adopt.py", "tests/lab/test_adopt.py"),
+        ("tests/lab/postgres.py", "tests/lab/test_database.py"),
+        ("tests/data/Mirror.java", "tests/machine/test_mirrormaker.py"),
+    ],
+)
+def test_a_change_selects_its_test(changed, test):
+    assert test in MAP.select([changed], SOURCES)
+
+
+@pytest.mark.parametrize(
+    "changed", ["README.md", "docs/audit.md", "tests/unit/services/test_restart_order.py"]
+)
+def test_a_change_that_no_long_test_depends_on_selects_nothing(changed):
+    assert MAP.select([changed], SOURCES) == []
+
+
+def test_the_cheapest_comes_first_and_each_comes_once():
+    rules = (selection.Rule(("a/*",), ("slow", "quick")), selection.Rule(("b",), ("slow", "mid")))
+    small = selection.LongTestMap({"slow": 9, "mid": 3, "quick": 1, "other": 2}, rules)
+    assert small.select(["a/x/y.py", "b"], {}) == ["quick", "mid", "slow"]
+
+
+def test_test_helpers_select_their_users_also_indirectly():
+    sources = {
+        "tests/lab/middle.py": "from tests import (\n    other,\n    helper,\n)",
+        "tests/lab/test_indirect.py": "from tests.lab.middle import thing",
+        "tests/lab/test_by_name.py": 'SCRIPT = HERE / "helper.py"',
+        "tests/lab/test_unrelated.py": "from tests.helpers import helper",
+        "tests/unit/test_elsewhere.py": "",
+    }
+    assert selection.find_dependents(["tests/helper.py"], sources) == {
+        "tests/helper.py",
+        "tests/lab/middle.py",
+        "tests/lab/test_indirect.py",
+        "tests/lab/test_by_name.py",
+    }
+    in_lab = {path for path in sources if path.startswith("tests/lab/")}
+    conftest = "tests/lab/conftest.py"
+    assert selection.find_dependents([conftest], sources) == {conftest, *in_lab}
+
+
+def test_all_long_tests_come_round():
+    turns = [MAP.next_in_rotation(1000 + step) for step in range(len(MAP.minutes))]
+    assert sorted(turns) == sorted(MAP.minutes)

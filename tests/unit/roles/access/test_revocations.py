@@ -1,0 +1,109 @@
+"""The revocation list, and the probe for the super users of a running server."""
+
+import re
+import subprocess
+from pathlib import Path
+
+import pytest
+
+from strongbox.engine import bundler
+from strongbox.protocol.kafka_api import Acl
+from strongbox.roles.access import revocations
+from strongbox.roles.access.host import super_users as probe
+from strongbox.roles.access.host.super_users import SuperUsers
+from strongbox.roles.access.plan import InForce, Wanted, denials, plan, received
+from strongbox.roles.access.revocations import FILE, RevocationListError
+from strongbox.wiring.access import wanted
+from tests.unit.roles.access.test_settings import cluster
+from tests.unit.roles.kafka.test_files import file, host
+
+DENIED = frozenset(denials("User:billing"))
+ALLOWED = Acl("TOPIC", "orders", "LITERAL", "User:billing", "*", "READ", True)
+
+
+@pytest.fixture
+def declared(tmp_path):
+    return cluster(tls_authority_dir=str(tmp_path), access_complete="acls")
+
+
+def test_a_link_to_a_secret_is_not_read_as_the_list(tmp_path):
+    (tmp_path / "passphrase").write_text("Zm9vYmFyYmF6cXV4\n")
+    (tmp_path / FILE).symlink_to("passphrase")
+    with pytest.raises(RevocationListError, match="is a symbolic link"):
+        revocations.update(tmp_path, add=["billing"])
+    assert (tmp_path / FILE).is_symlink()
+
+
+@pytest.mark.parametrize("deleted", [*({acl} for acl in sorted(DENIED)), DENIED])
+def test_deleted_deny_acls_are_restored_and_the_others_stay(declared, deleted):
+    revocations.update(declared.authority_folder, add=["billing"])
+    changes = plan(InForce(acls=DENIED - deleted), wanted(declared))
+    assert (changes.acls, changes.old_acls) == (sorted(deleted), [])
+
+
+@pytest.mark.parametrize("content", [b"", b"orders\n", b"# billing\n", b"-billing\n", b"\xff\0"])
+def test_an_edited_list_removes_no_deny_acl(declared, content):
+    declared.authority_folder.mkdir()
+    (declared.authority_folder / FILE).write_bytes(content)
+    assert not plan(InForce(acls=DENIED), wanted(declared)).old_acls
+    assert revocations.load(declared.authority_folder).unlisted(DENIED, ()) == ["billing"]
+
+
+def test_a_planted_list_grants_nothing_and_spares_the_servers(tmp_path):
+    lines = ["broker@cluster", "controller@cluster", "*", "User:*", "<<<<<<< HEAD", "billing"]
+    (tmp_path / FILE).write_text("\n".join(lines))
+    listed = revocations.load(tmp_path)
+    assert (listed.acls, listed.invalid) == (DENIED, (1, 2, 3, 4, 5))
+    planted = [
+        acl for name in ("User:broker@cluster", "User:*", "Group:a") for acl in denials(name)
+    ]
+    assert listed.unlisted(planted, ()) == []
+
+
+def test_every_kind_of_principal_is_listed(tmp_path):
+    names = {"billing", "Scram_user.1", "monitor@operators", "anna.o'neil+x@example.com"}
+    revocations.update(tmp_path, add=names)
+    revocations.update(tmp_path, remove=["billing"])
+    listed = revocations.load(tmp_path)
+    assert (listed.principals, listed.invalid) == (names - {"billing"}, ())
+
+
+def test_a_declared_denial_is_no_revocation(tmp_path):
+    assert revocations.load(tmp_path).unlisted(DENIED, DENIED) == []
+
+
+def test_an_unreadable_list_is_not_an_empty_one(tmp_path):
+    (tmp_path / FILE).mkdir()
+    with pytest.raises(RevocationListError, match="Is a directory: make it a readable file"):
+        revocations.load(tmp_path)
+
+
+def test_lifting_removes_only_the_deny_acls():
+    lift = received(Wanted(lifted=DENIED).sent())
+    found = InForce(acls=frozenset({*DENIED, ALLOWED, *denials("User:orders")}))
+    assert plan(found, lift).old_acls == sorted(DENIED)
+
+
+def test_super_users_are_those_that_the_process_started_with(tmp_path, monkeypatch):
+    """With a broker's own files, and the command by which its unit records them."""
+    node = host()
+    for name in ("server.properties", "log4j.properties", "kafka.service"):
+        text = file(node, name).content.decode()
+        text = re.sub(rf"{node.layout.config}|/etc/systemd/system", str(tmp_path), text)
+        (tmp_path / name).write_text(text)
+    unit, config = tmp_path / "kafka.service", tmp_path / "server.properties"
+    (record,) = re.findall(r"\{ echo unit .*?\| sha256sum", unit.read_text())
+    at_start = subprocess.check_output(["sh", "-c", record], text=True).split()[0]
+    state = {"ActiveState": "active"}
+    monkeypatch.setattr(probe, "unit_state", lambda *_: state)
+    monkeypatch.setattr(probe, "started_with", lambda _: {"config": at_start})
+
+    def asked():
+        return probe.super_users("kafka", str(unit), str(config))
+
+    assert asked() == SuperUsers(["User:broker@cluster", "User:admin@operators"])
+    config.write_text(config.read_text().replace(";User:admin@operators", ""))
+    assert asked() == SuperUsers(outdated=True)
+    state["ActiveState"] = "inactive"
+    assert asked() == SuperUsers(["User:broker@cluster"])
+    exec(bundler.program(Path(probe.__file__)), {"__name__": __name__})

@@ -1,0 +1,369 @@
+"""Which phase a takeover goes to, and where partitions lie in each."""
+
+from __future__ import annotations
+
+import re
+import struct
+from dataclasses import replace
+from types import SimpleNamespace
+
+import pytest
+from hypothesis import given
+from hypothesis import strategies as st
+from pyinfra.api.exceptions import OperationError
+
+from strongbox.engine.plan import ManagedFile
+from strongbox.inventory.cluster import Cluster, in_phase
+from strongbox.protocol.bootstrap import TRIED
+from strongbox.protocol.kafka_api import (
+    OF_TOPIC,
+    Folder,
+    FrameError,
+    Metadata,
+    PartitionState,
+    Setting,
+)
+from strongbox.roles.adoption.plan import Phase, Standing, configured, goal, present, weaker
+from strongbox.roles.migration.plan import Phase as Migration
+from strongbox.roles.moves import admin_client, connectivity
+from strongbox.roles.moves.admin_client import Seen
+from strongbox.roles.moves.move_assessment import Wanted
+from strongbox.roles.moves.plan import Copies, Name
+from strongbox.wiring import adoption, site
+from strongbox.wiring.evidence import properties
+from tests.unit.protocol.test_kafka_api import answered, cluster_answer, min_isr_answer
+from tests.unit.wiring.test_migration import declare
+
+OLD, OURS = (1, 2), (101, 102, 103)
+METADATA, CREATE, DELETE = 3, 19, 20
+
+
+@pytest.mark.parametrize(
+    ("lead", "have", "now", "forward", "back"),
+    [
+        ([1, 2], [1, 2], Phase.JOINED, Phase.LEAD, None),
+        ([1, 2], [1, 2, 101], Phase.FOLLOW, Phase.LEAD, Phase.JOINED),
+        ([1, 101], [1, 2, 101], Phase.FOLLOW, Phase.LEAD, Phase.FOLLOW),  # a run was killed
+        ([101, 102], [1, 101, 102], Phase.LEAD, Phase.MOVED, Phase.FOLLOW),
+        ([101, 102], [101, 102], Phase.MOVED, Phase.ALONE, Phase.FOLLOW),
+        ([], [], Phase.MOVED, Phase.ALONE, None),  # a cluster without topics
+    ],
+)
+def test_where_a_run_goes(
+    lead: list[int], have: list[int], now: Phase, forward: Phase, back: Phase | None
+) -> None:
+    found = Standing(True, OURS, lead, have)
+    assert (present(found), goal(found, False)) == (now, forward)
+    way_back = goal(found, True)
+    assert way_back is back if back else "stop them" in str(way_back)
+
+
+def test_brokers_that_do_not_run_join_first() -> None:
+    assert goal(Standing(False, OURS), False) is Phase.JOINED
+
+
+@pytest.mark.parametrize(
+    ("lead", "have", "now"),
+    [([1], [1], Phase.LEAD), ([1], [1, 101], Phase.LEAD), ([101], [1, 101], Phase.LEAD)],
+)
+def test_a_phase_that_a_run_left_unfinished_comes_again(
+    lead: list[int], have: list[int], now: Phase
+) -> None:
+    assert goal(Standing(True, OURS, lead, have, unfinished=True), False) is now
+    tried = Phase.JOINED if 1 in lead else Phase.MOVED
+    assert goal(Standing(True, OURS, lead, have, tried=True), False) is tried
+
+
+ALONE = Standing(True, OURS, OURS, OURS, configured=Phase.ALONE)
+SHARED = replace(ALONE, configured=Phase.SHARED, quorum=(True, True), old_votes=[9, 8])
+
+
+@pytest.mark.parametrize(
+    ("of", "next_"),
+    [
+        (
+            Standing(True, OURS, OURS, OURS, plaintext=["shop"]),
+            "stop using the plaintext ports first:\n    shop",
+        ),
+        (Standing(True, OURS, OURS, OURS, old={1: "old1:9092"}), "disable Kafka .* 1 .old1:9092"),
+        (replace(ALONE, old={1: ""}), "disable Kafka .* 1 are still running$"),  # it came back
+        (replace(ALONE, old={1: ""}, quorum=(True, True)), "only when systemd kills them"),
+        (Standing(True, OURS, OURS, OURS, quorum=(True, False)), "as the group controllers"),
+        (Standing(True, OURS, OURS, OURS, quorum=(True, True)), Phase.SHARED),
+        (SHARED, "the next run removes the old controllers 8, 9 from the voters, .*adopt_finalise"),
+        (replace(SHARED, serves=False), Phase.SHARED),
+        (replace(SHARED, old_votes=()), Phase.ALONE),
+        (replace(SHARED, have=(1, *OURS)), Phase.MOVED),  # a topic was made meanwhile
+        (ALONE, "the next run closes the plaintext ports, .*adopt_finalise"),
+        (replace(ALONE, plaintext=["shop"]), "shop"),
+        (replace(ALONE, refused=["shop: Write topic a"]), "access_acls(.|\n)*shop: Write"),
+        (replace(ALONE, strange=["old: All topic *"]), "access_complete(.|\\n)*old: All topic"),
+        (replace(ALONE, serves=False), Phase.ALONE),  # a run was killed
+        (replace(ALONE, configured=Phase.CLOSED, serves=False), Phase.CLOSED),
+        (replace(ALONE, configured=Phase.CLOSED), "metadata"),
+    ],
+)
+def test_old_ports_close_when_nobody_uses_them(of: Standing, next_: Phase | str) -> None:
+    found = goal(of, False)
+    if isinstance(next_, Phase):
+        assert found is next_
+    else:
+        assert re.search(next_, str(found))
+
+
+def test_there_is_a_way_back_until_they_have_closed() -> None:
+    assert goal(ALONE, False, may_close=True) is Phase.CLOSED
+    assert goal(ALONE, True) is Phase.MOVED
+    assert goal(SHARED, False, may_close=True) is Phase.KEPT
+    assert goal(replace(SHARED, serves=False, have=(1, *OURS)), True) is Phase.MOVED
+    assert "no longer possible" in str(goal(replace(SHARED, old_votes=()), True))
+    assert "no longer possible" in str(goal(replace(ALONE, configured=Phase.CLOSED), True))
+
+
+@pytest.fixture(scope="module")
+def joined(tmp_path_factory: pytest.TempPathFactory) -> Cluster:
+    return declare(
+        tmp_path_factory.mktemp("dist"), ("controllers", "brokers"),
+        kafka_joins={
+            "brokers": {1: "old1:9092"}, "listeners": {"PLAINTEXT": 9092},
+            "zookeeper": "old1:2181/old", "protocol": "2.8",
+        },
+    )  # fmt: skip
+
+
+def told(cluster: Cluster, name: str) -> dict[str, str]:
+    """What a host is configured with."""
+    here = site(cluster, name)
+    files = {item.path: item for item in here.service.life.wanted(here.running)}
+    file = files[here.running.properties]
+    assert isinstance(file, ManagedFile)
+    return properties(file.content.decode())
+
+
+@pytest.mark.parametrize("phase", [Phase.JOINED, Phase.ALONE, Phase.CLOSED, Phase.OWN])
+def test_hosts_tell_the_phase_that_they_were_given(
+    joined: Cluster, phase: Phase, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    given_ = in_phase(joined, phase)
+    monkeypatch.setattr(adoption, "properties", lambda *_: {"brokers1": told(given_, "brokers1")})
+    found = adoption.as_found(joined)
+    # Of the others nobody knows.
+    assert found.kafka and found.kafka.joins
+    assert found.kafka.joins.phase is min(phase, Phase.CLOSED)
+    early = {"brokers1": told(given_, "brokers1"), "controllers1": {"zookeeper.connect": "old1"}}
+    assert adoption.phase_of(joined, early) is min(phase, Phase.CLOSED)
+
+
+@pytest.fixture(scope="module")
+def with_quorum(tmp_path_factory: pytest.TempPathFactory) -> Cluster:
+    joins = {"brokers": {1: "old1:9092"}, "listeners": {"PLAINTEXT": 9092},
+             "controllers": "9@old1:9093"}  # fmt: skip
+    return declare(
+        tmp_path_factory.mktemp("dist"), ("controllers", "brokers"), "kafka-clients-4.4.0",
+        kafka_joins=joins, controller_listener="SECURED",
+    )  # fmt: skip
+
+
+@pytest.mark.parametrize(
+    ("phase", "broker", "controller"),
+    [
+        (Phase.JOINED, ("CONTROLLER", ""), None),
+        (
+            Phase.SHARED,
+            ("CONTROLLER", "old1:9093,controllers1:9093,controllers2:9093,controllers3:9093"),
+            ("CONTROLLER,SECURED", "SECURED://:9096,CONTROLLER://:9093"),
+        ),
+        (
+            Phase.ALONE,
+            ("SECURED", "controllers1:9096,controllers2:9096,controllers3:9096"),
+            ("SECURED,CONTROLLER", "SECURED://:9096,CONTROLLER://:9093"),
+        ),
+        (
+            Phase.CLOSED,
+            ("SECURED", "controllers1:9096,controllers2:9096,controllers3:9096"),
+            ("SECURED", "SECURED://:9096"),
+        ),
+    ],
+)
+def test_controllers_take_over_from_old_ones(
+    with_quorum: Cluster, phase: Phase, broker: tuple[str, str], controller: tuple[str, str] | None,
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:  # fmt: skip
+    given_ = in_phase(with_quorum, phase)
+    here = site(given_, "brokers1")
+    assert bool(here.controllers) is bool(controller) is not bool(here.idle)
+    names, servers = "controller.listener.names", "controller.quorum.bootstrap.servers"
+    seen = {name: told(given_, name) for name in given_.nodes if name in here.brokers or controller}
+    assert (seen["brokers1"][names], seen["brokers1"].get(servers, "")) == broker
+    if controller:
+        assert (seen["controllers1"][names], seen["controllers1"]["listeners"]) == controller
+    monkeypatch.setattr(adoption, "properties", lambda *_: seen)
+    found = adoption.as_found(with_quorum)
+    assert found.kafka and found.left is (phase is Phase.CLOSED)
+    if found.kafka.joins:
+        assert found.kafka.joins.phase is phase
+        assert found.controllers_wait is (phase is Phase.JOINED)
+    else:  # as if it had never been another's
+        assert told(found, "brokers1") == seen["brokers1"]
+        assert {*site(found, "brokers1").controllers["controllers1"].settings.old} == {9}
+
+
+def test_brokers_do_not_lose_the_controllers_that_they_know(
+    with_quorum: Cluster, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    shared = in_phase(with_quorum, Phase.SHARED)
+    seen = {name: told(shared, name) for name in shared.brokers}
+    monkeypatch.setattr(adoption, "properties", lambda *_: seen)
+    without = replace(with_quorum, nodes=with_quorum.brokers)
+    with pytest.raises(
+        OperationError, match=r"controllers1:9093.* add them to the inventory again"
+    ):
+        adoption.as_found(without)
+
+
+def test_a_run_that_ended_between_two_phases_is_gone_on_with(with_quorum: Cluster) -> None:
+    joined_, shared, alone, closed = (
+        in_phase(with_quorum, item)
+        for item in (Phase.JOINED, Phase.SHARED, Phase.ALONE, Phase.CLOSED)
+    )
+    # Controllers may have a vote before any broker knows them.
+    seen = {"brokers1": told(joined_, "brokers1"), "controllers1": told(shared, "controllers1")}
+    assert adoption.phase_of(with_quorum, seen) is Phase.SHARED
+    seen = {"brokers1": told(closed, "brokers1"), "brokers2": told(alone, "brokers2")}
+    assert adoption.phase_of(with_quorum, seen) is Phase.CLOSED
+
+
+def test_nobody_shares_a_port_in_the_end(joined: Cluster) -> None:
+    alone, closed = (told(in_phase(joined, it), "brokers1") for it in (Phase.ALONE, Phase.CLOSED))
+    assert "PLAINTEXT://:9092" in alone["listeners"]
+    assert alone["strongbox.refuses"] == "false"
+    assert "inter.broker.protocol.version" not in alone
+    assert "PLAINTEXT" not in closed["listeners"] + closed["listener.security.protocol.map"]
+    assert "strongbox.refuses" not in closed
+    assert closed["zookeeper.connect"] == "old1:2181/old"
+
+
+def test_metadata_leaves_the_old_zookeeper_as_it_would_leave_ours(joined: Cluster) -> None:
+    closed = in_phase(joined, Phase.CLOSED)
+    assert closed.leaves_zookeeper
+    for phase in (Migration.CONTROLLERS, Migration.KRAFT):
+        now = replace(closed, migration=phase)
+        seen = {name: told(now, name) for name in now.nodes}
+        assert seen["controllers1"]["zookeeper.connect"] == "old1:2181/old"
+        assert adoption.phase_of(joined, seen) is Phase.CLOSED
+    last = told(replace(closed, migration=Migration.FINAL), "brokers1")
+    assert configured(last) is Phase.OWN
+    assert last == told(in_phase(joined, Phase.OWN), "brokers1")
+
+
+def test_copies_of_a_broker_that_was_given_up_are_replaced() -> None:
+    name = Name("orders", 0)
+    names = {id_: f"b{id_}" for id_ in (1, *OURS)}  # 2 is dead, and was taken out
+    wanted = Wanted(names, beside=[1], least=3)
+    there = {name: Copies((101, 102, 103, 1, 2))}
+    assert wanted.counts(seen(there, {name: 101})) == {name: 3}
+    assert wanted.goal(seen(there, {name: 101})) == {name: (101, 102, 103, 1)}
+
+
+replicas = st.lists(st.sampled_from(OLD), min_size=1, max_size=2, unique=True)
+
+
+def seen(partitions: dict[Name, Copies], leaders: dict[Name, int]) -> Seen:
+    addresses = {id_: f"b{id_}:9092" for id_ in (*OLD, *OURS)}
+    disks = {id_: [Folder("/data", 0 if id_ in OLD else 1 << 40, 0, {})] for id_ in addresses}
+    return Seen(addresses, "b1:9092", folders=disks, partitions=partitions, leaders=leaders)
+
+
+def after(before: Seen, wanted: Wanted) -> Seen:
+    there = {
+        name: Copies(wanted.goal(before).get(name, item.replicas), item.size)
+        for name, item in before.partitions.items()
+    }
+    return seen(there, {name: item.replicas[0] for name, item in there.items()})
+
+
+@given(st.lists(replicas, min_size=1, max_size=20))
+def test_old_brokers_keep_their_copies_until_the_last_phase_and_can_lead_again(
+    some: list[list[int]],
+) -> None:
+    names = {id_: f"b{id_}" for id_ in (*OLD, *OURS)}
+    first = {Name("orders", at): Copies(tuple(item), 10 * at) for at, item in enumerate(some)}
+    old = seen(first, {name: item.replicas[0] for name, item in first.items()})
+    ahead = Wanted(names, beside=OLD, least=3)
+    lead = after(old, ahead)
+    for name, item in lead.partitions.items():
+        assert {*item.replicas[:3]} == {*OURS}
+        assert {*item.replicas[3:]} == {*first[name].replicas}
+    assert not ahead.goal(lead)  # a second run has nothing to do
+    follow = after(lead, Wanted(names, beside=OURS, most=2, even=False))
+    for name, item in follow.partitions.items():
+        count = len(first[name].replicas)
+        assert {*item.replicas[:count]} == {*first[name].replicas}  # without copying
+        assert {*item.replicas[count:]} == {*OURS}
+    moved = after(lead, Wanted(names, beside=OLD, off=OLD, least=3))
+    assert all({*item.replicas} == {*OURS} for item in moved.partitions.values())
+    back = after(moved, Wanted(names, beside=OURS, most=2, even=False))
+    assert all({*item.replicas} == {*OLD, *OURS} for item in back.partitions.values())
+
+
+def test_one_that_leads_although_it_should_not_is_a_reason_to_run() -> None:
+    name = Name("orders", 0)
+    there = {name: Copies((101, 102, 103, 1))}
+    names = {id_: f"b{id_}" for id_ in (*OLD, *OURS)}
+    assert Wanted(names, beside=OLD, least=3).goal(seen(there, {name: 1})) == {
+        name: (101, 102, 103, 1)
+    }
+
+
+@pytest.mark.parametrize("left", [{}, {"strongbox-reach-1": True}])
+def test_brokers_that_delete_no_topics_are_told_before_one_is_made(
+    left: dict[str, bool], monkeypatch: pytest.MonkeyPatch
+) -> None:
+    asked = []
+
+    def answer(frame: bytes) -> bytes:
+        asked.append(struct.unpack_from(">h", frame)[0])
+        if asked[-1] == DELETE:
+            return answered(connectivity._DELETE, [(TRIED, 73)])
+        if asked[-1] == METADATA:
+            states = [PartitionState(topic, 0, 1, [1], [1]) for topic in left]
+            return cluster_answer(Metadata({1: "old1:9092"}, 1, states))
+        return answered(admin_client._REASSIGN, 0, None, [])
+
+    relay = SimpleNamespace(to=lambda _: answer)
+    monkeypatch.setattr(connectivity, "look", lambda _: replace(seen({}, {}), tries=left))
+    with pytest.raises(FrameError, match=r"set delete.topic.enable=true on the old brokers"):
+        [*connectivity.reach(relay, Wanted({}))]  # type: ignore[arg-type]
+    assert asked[-1] == DELETE and CREATE not in asked
+
+
+def test_topics_that_brokers_do_not_show_are_not_left_behind(
+    monkeypatch: pytest.MonkeyPatch, caplog: pytest.LogCaptureFixture
+) -> None:
+    """Old brokers answer those who have no login, as ours, only what they may see."""
+    orders = Name("orders", 0)
+    found = seen({orders: Copies((1,))}, {orders: 1})
+    disks = [Folder("/data", 0, 0, {("orders", 0): 1, (f"{TRIED}1", 0): 0})]
+    known = replace(found, tries={f"{TRIED}1": True}, folders={1: disks})
+    monkeypatch.setattr(adoption, "look", lambda _: known)
+    relay = admin_client.Relay(str, [])
+    assert adoption._look(relay, False) is known
+    disks.append(Folder("/more", 0, 0, {("salaries", 3): 1}))
+    what = (
+        r"^salaries: these topics .*allow User:ANONYMOUS .*stop Kafka .*remove the topics' folders"
+    )
+    with pytest.raises(FrameError, match=what):
+        adoption._look(relay, False)
+    assert adoption._look(relay, True) is known  # they stay where they are
+    assert re.search(what, caplog.messages[-1])
+
+
+def test_settings_are_those_of_topics_that_are_still_there() -> None:
+    own = Setting("min.insync.replicas", "1", OF_TOPIC)
+    answer = min_isr_answer({"clicks": ("1", OF_TOPIC), "deleted": (None, 3)})
+    found = adoption._settings(lambda _: answer, [Name("clicks", 0), Name("deleted", 0)])
+    assert found == {"clicks": [own]}
+    (line,) = weaker(
+        found | {"orders": [replace(own, value="2")], "bills": [replace(own, source=4)]}
+    )
+    assert line.startswith("clicks: the topic-level min.insync.replicas=1 is kept")

@@ -1,0 +1,298 @@
+"""Host events cannot be forged, hidden or flooded by local users, and name who acted."""
+
+import json
+import os
+import pwd
+import subprocess
+import sys
+import time
+from types import SimpleNamespace
+
+import pytest
+
+from strongbox.engine import session
+from strongbox.protocol.run_name import named_run
+from strongbox.roles.audit import event_format
+from strongbox.roles.audit.host import journal
+from strongbox.roles.audit.host.journal_entries import DROPPED, compiled, record
+from strongbox.roles.audit.host.log_files import name_at, tidy, unsent
+from strongbox.roles.audit.host.search import Wanted, check_folders, search
+from strongbox.roles.audit.host.writer import Chain
+from strongbox.roles.redaction.rules import load
+from tests.speed import HANGS_S
+from tests.unit.roles.audit.test_journal import SSH, entry, ran
+
+RULES = [compiled(rule.pattern) for rule in load()]
+ANNA, MALLORY = "anna@corp.example.com", "mallory"
+LOGIN = "Accepted publickey for alice from 192.0.2.9 port 1 ssh2"
+SUDO = "   alice : PWD=/ ; USER=root ; COMMAND=/bin/rm -r /srv"
+GIB, DAY_S = 1 << 30, 86_400
+
+
+@pytest.fixture(autouse=True)
+def accounts(monkeypatch):
+    names = {0: "root", 1000: "alice", 1001: ANNA, 12345: MALLORY}
+    monkeypatch.setattr(pwd, "getpwuid", lambda uid: SimpleNamespace(pw_name=names[uid]))
+
+
+def events(*entries):
+    return [it for batch, _ in journal.gathered(iter([*entries, None]), RULES) for it in batch]
+
+
+def logged(folder, *entries):
+    Chain(str(folder), "kafka-1.test", 1).add(events(*entries), "s=1")
+    return [line for _, line in unsent(str(folder), None, 10_000)]
+
+
+def by_sudo(line):
+    """Split a line as sudo does: at a space, every 960 characters."""
+    parts = []
+    while len(line) > 960:
+        at = line.rindex(" ", 0, 960)
+        parts, line = [*parts, line[:at]], line[at:].lstrip()
+    return [
+        entry(f"alice : {'(command continued) ' * bool(at)}{part}", "sudo", _PID="7", _UID="1000",
+              _EXE="/usr/bin/sudo")
+        for at, part in enumerate([*parts, line])
+    ]  # fmt: skip
+
+
+def by_sudo_rs(line):
+    line, parts = f"alice :  {line}", []
+    while len(line) > 960:
+        at = line.rindex(" ", 0, 960)
+        parts, line = [*parts, f"{line[:at]} [...]"], f"[...] {line[at:]}"
+    return [
+        entry(part, "sudo", _PID="7", _UID="1000", _EXE="/usr/lib/cargo/bin/sudo")
+        for part in (*parts, line)
+    ]
+
+
+@pytest.mark.parametrize(
+    "forged",
+    [
+        entry(LOGIN, "sshd"),
+        entry(LOGIN, "", SYSLOG_IDENTIFIER="sshd"),
+        entry(LOGIN, "sshd", _EXE="/usr/sbin/sshd", _AUDIT_LOGINUID="1000"),
+        entry(SUDO, "sudo"),
+        entry(SUDO, "sudo", _EXE="/home/mallory/sudo"),
+        entry(SUDO, "sudo", _EXE="/usr/bin/sudo"),  # it ran sudo before journald looked
+        entry("Suppressed", "systemd-journal", MESSAGE_ID=DROPPED, N_DROPPED="9"),
+    ],
+)
+def test_a_user_speaks_only_for_itself(tmp_path, forged):
+    (line,) = logged(tmp_path, forged | {"_UID": "12345"})
+    made = json.loads(line)
+    assert made["class_uid"] in (0, 1007) and made["unmapped"]["uid"] == 12345
+    assert event_format.rows([line])[0].who.split()[-1] == MALLORY
+
+
+def test_sudo_is_recognised_under_another_name():
+    (made,) = events(entry(SUDO, "ls", _EXE="/usr/bin/sudo", _UID="1000"))
+    assert made["message"] == "ran /bin/rm -r /srv as root"
+
+
+def test_sudo_that_exited_too_early_is_marked():
+    (made,) = events(entry(SUDO, "", SYSLOG_IDENTIFIER="sudo", _UID="1000"))
+    assert made["message"] == "ran /bin/rm -r /srv as root (unverified)"
+
+
+def test_a_user_name_cannot_supply_the_address():
+    said = "Failed password for invalid user a from 192.0.2.1 port 1 from 192.0.2.9 port 2 ssh2"
+    assert record(entry(said))["src_endpoint"] == {"ip": "192.0.2.9"}
+
+
+@pytest.mark.parametrize("split", [by_sudo, by_sudo_rs])
+@pytest.mark.parametrize("padding", [0, 1000])
+@pytest.mark.parametrize("between", [[], [entry(SSH)]])
+def test_a_working_directory_cannot_hide_the_command(split, padding, between):
+    folder = f"/tmp/x ; USER=nobody ; COMMAND=/bin/true{' x' * padding}"
+    first, *rest = split(f"PWD={folder} ; USER=root ; COMMAND=/bin/rm -r /srv")
+    found = events(first, *between, *rest)
+    (made,) = (it for it in found if "/bin/rm -r /srv" in it["unmapped"].get("commands", ()))
+    assert made["message"].endswith("(ambiguous)") and made["actor"]["user"]["name"] == "alice"
+
+
+@pytest.mark.parametrize("split", [by_sudo, by_sudo_rs])
+def test_a_long_command_is_one_event_without_its_secret(split):
+    (made,) = events(*split(f"PWD=/ ; USER=root ; COMMAND=/bin/x{' y' * 30_000} --password kettle"))
+    assert len(made["process"]["cmd_line"]) == 301 and "kettle" not in str(made)
+
+
+def test_accounts_with_a_domain_are_named_and_text_is_still_redacted(tmp_path):
+    command = ran("/bin/mail bob@example.com", user=ANNA, target="svc@corp.example.com")
+    lines = logged(tmp_path, entry(LOGIN.replace("alice", ANNA)), command | {"_UID": "1001"})
+    assert [(row.who, row.what) for row in event_format.rows(lines)] == [
+        (ANNA, "logged in"),
+        (ANNA, "ran /bin/mail ******** as svc@corp.example.com"),
+    ]
+
+
+def test_the_commands_of_a_run_name_its_operator_and_deploy(tmp_path):
+    lines = logged(
+        tmp_path,
+        ran(f"/bin/sh -c ': STRONGBOX_RUN={ANNA}:site.py; true'", user="deploy"),
+        None,
+        ran("/bin/sh -c 'systemctl restart kafka'", user="deploy"),
+        ran("/bin/ls", user="deploy", session="8"),
+    )
+    rows = event_format.rows(lines)
+    assert [row.who for row in rows] == [f"{ANNA} as deploy", f"{ANNA} as deploy", "deploy"]
+    assert rows[1].what.startswith("site.py: ran /bin/sh -c 'systemctl restart")
+    assert Wanted(who="anna*", what="*restart kafka*").has(json.loads(lines[1]))
+
+
+@pytest.mark.parametrize("piece", ["a@b.c ", "\x1b\u202e\x9b", '"', "😀", "\udc80"])
+def test_events_stay_short_and_printable_after_redaction(tmp_path, piece):
+    long = piece * 9000
+    sender = {"_EXE": f"/{long}", "_AUDIT_LOGINUID": "1001"}
+    refused = f"{long} : {long} ; USER={long} ; COMMAND={long}"
+    lines = logged(
+        tmp_path,
+        entry(long, long, **sender),
+        entry(f"Failed password for invalid user {long} from 192.0.2.9 port 1"),
+        ran(f"/x STRONGBOX_RUN={'a' * 140}:{'b' * 130}"),
+        *[entry(refused, "sudo", _EXE="/usr/bin/sudo", _AUDIT_LOGINUID="1001")] * 40,
+    )
+    assert all(len(line) <= 8000 and line.decode().isprintable() for line in lines)
+
+
+def test_a_user_cannot_fill_the_log_or_use_up_the_budget_of_another(tmp_path):
+    flood = [entry(f"{at} {'x' * 1000}", "logger", _UID="12345") for at in range(500)]
+    lines = logged(tmp_path, *flood, entry("hello", "logger", _UID="1000"))
+    *listed, notice, other = map(json.loads, lines)
+    assert len(listed) < 100 and len(listed) + notice["count"] == 500
+    assert (notice["actor"]["user"]["name"], other["message"]) == (MALLORY, "logger: hello")
+
+
+def test_each_class_has_the_attributes_that_ocsf_gives_it(tmp_path):
+    dropped = entry("", "systemd-journal", MESSAGE_ID=DROPPED)
+    lines = logged(tmp_path, entry("x", "logger"), ran("/bin/ls"), entry(SSH), dropped)
+    some = {"actor", "app", "device", "dst_endpoint", "process", "resources", "activity_name"}
+    assert {it["class_uid"]: it.keys() & some for it in map(json.loads, lines)} == {
+        0: {"activity_name"},
+        1007: {"actor", "device", "process"},
+        3002: {"actor", "device", "dst_endpoint"},
+        6002: {"activity_name", "app", "device"},
+    }
+    assert {row.server for row in event_format.rows(lines)} == {"kafka-1.test"}
+    assert [it.name for it in check_folders([str(tmp_path)]).servers] == ["kafka-1.test host"]
+
+
+def journalctl(tmp_path, monkeypatch, script):
+    (tmp_path / "journalctl").write_text(f"#!/bin/sh\n{script}\n")
+    (tmp_path / "journalctl").chmod(0o755)
+    monkeypatch.setenv("PATH", f"{tmp_path}:{os.environ['PATH']}")
+
+
+def test_the_options_suit_the_journalctl_of_rhel_9(tmp_path, monkeypatch):
+    script = """for it; do case $it in --follow) boot=1;; --boot=all) boot=;; --merge) merge=1;;
+        esac; done; [ "$boot$merge" = 11 ] && exit 1; echo '{"MESSAGE": "x"}'; exit 3"""
+    journalctl(tmp_path, monkeypatch, script)
+    entries = filter(None, journal.follow("kafka", ""))
+    assert next(entries) == {"MESSAGE": "x"}
+    with pytest.raises(OSError, match="journalctl exited with code 3"):
+        next(entries)
+
+
+def write(folder, age_days, content, suffix=""):
+    at = time.time() - age_days * DAY_S
+    path = folder / f"{name_at(at)}{suffix}"
+    path.write_bytes(content)
+    os.utime(path, (at, at))
+    return path
+
+
+def config(folder, limit, receiver=None):
+    return {
+        "host": "kafka-1.test", "unit": "kafka", "folders": {"host": str(folder)}, "rules": [],
+        "receiver": receiver, "places": str(folder / "places"),
+        "keep": {"days": 365, "gib": 10 * limit / GIB},
+    }  # fmt: skip
+
+
+def test_the_host_log_resumes_after_its_size_limit(tmp_path, monkeypatch):
+    for age in range(10, 0, -1):
+        newest = write(tmp_path, age, os.urandom(5000).hex().encode() + b"\n")
+    (tmp_path / "places").write_text(json.dumps({"arrived": {str(tmp_path): [newest.name, 0]}}))
+    tries = iter(range(2))
+
+    def follow(*_):
+        if next(tries, None) is None:
+            raise KeyboardInterrupt
+        return iter([entry(SSH)])
+
+    monkeypatch.setattr(journal, "follow", follow)
+    monkeypatch.setattr(journal, "_PAUSE_S", 0)
+    with pytest.raises(KeyboardInterrupt):
+        journal.record_journal(config(tmp_path, 100_000, receiver=True))
+    assert b"alice" in unsent(str(tmp_path), None, 99)[-1][1]
+
+
+def test_one_file_does_not_take_the_whole_limit(tmp_path):
+    chain = Chain(str(tmp_path), "kafka-1.test", 100_000 / GIB)
+    for _ in range(50):
+        chain.add([record(entry(SSH))], "s=1")
+    assert max(path.stat().st_size for path in tmp_path.iterdir()) < 10_000
+
+
+@pytest.mark.parametrize(("flood", "kept"), [(bytes, 10), (os.urandom, 8)])
+def test_a_flood_does_not_evict_the_only_copy_of_history(tmp_path, flood, kept):
+    size = 5000 if kept == 10 else 10_000
+    history = [write(tmp_path, age, bytes(size), ".gz") for age in range(300, 0, -30)]
+    for age in (0.3, 0.2, 0.1):
+        write(tmp_path, age, flood(50_000))
+    tidy(config(tmp_path, 0), str(tmp_path), 1, 100_001 / GIB)
+    assert [path for path in history if path.exists()] == history[-kept:]
+    assert len([*tmp_path.iterdir()]) == kept + 3
+
+
+def test_the_last_event_stays_readable_behind_an_empty_file(tmp_path):
+    last = write(tmp_path, 3, b"{}\n")
+    write(tmp_path, 2, b"")
+    tidy(config(tmp_path, 0), str(tmp_path), 1, 1)
+    assert last.exists()
+
+
+def test_the_lock_of_a_run_announces_it(monkeypatch):
+    monkeypatch.setenv("LOGNAME", "anna")
+    with named_run("site.py"):
+        command = session._named(session.HOLD).removeprefix("sudo -n ")
+    assert events(ran(command))[0]["unmapped"]["deploy"] == "site.py"
+
+
+def test_a_line_of_spaces_does_not_stop_the_log():
+    """A pattern that backtracks over these takes hours, and does so again after a restart."""
+    code = "from strongbox.roles.audit.host.sudo import is_sudo; is_sudo({'MESSAGE': ' ' * 10**6})"
+    subprocess.run([sys.executable, "-c", code], check=True, timeout=HANGS_S)
+
+
+def test_a_huge_entry_is_cut_before_it_is_held(tmp_path, monkeypatch):
+    huge = {"MESSAGE": "x" * 10**6, "_COMM": [255] * 10**5, "JUNK": "y", "__CURSOR": "s=1"}
+    (tmp_path / "entries").write_text(f"{json.dumps(huge)}\n{json.dumps(entry(SSH))}\n")
+    journalctl(tmp_path, monkeypatch, f"cat {tmp_path}/entries; kill $$")
+    first, second = filter(None, journal.follow("kafka", ""))
+    assert first.keys() == huge.keys() - {"JUNK"} and max(map(len, first.values())) < 10_000
+    assert second == entry(SSH)
+
+
+@pytest.mark.parametrize(
+    "sender",
+    [{"_UID": "12345"}, {"_UID": "12345", "_EXE": "/usr/bin/sudo"}, {"_EXE": "/usr/bin/sudo"}],
+)
+def test_a_user_cannot_fill_the_log_with_sudo_commands(tmp_path, monkeypatch, sender):
+    monkeypatch.setitem(journal._BUDGET_BYTES, "sudo", 20_000)
+    said = f"{MALLORY} : user NOT in sudoers ; PWD=/ ; USER=root ; COMMAND=/{'x' * 290}"
+    lines = logged(tmp_path, *[entry(said, "sudo", **sender)] * 500, ran("/bin/ls"))
+    assert sum(map(len, lines)) < 30_000 and b"/bin/ls" in b"".join(lines)
+    (loss,) = search([str(tmp_path)], vars(Wanted()), 0).losses
+    listed = sum(len(json.loads(line)["unmapped"].get("commands", ())) for line in lines)
+    assert (loss.principal, loss.is_gap, loss.count + listed) == (MALLORY, True, 501)
+
+
+def test_a_refused_command_names_no_operator():
+    said = (
+        f"{MALLORY} : user NOT in sudoers ; PWD=/ ; USER=root ; COMMAND=/x STRONGBOX_RUN=bob:a.py"
+    )
+    (made,) = events(entry(said, "sudo", _UID="12345", _EXE="/usr/bin/sudo"))
+    assert "operator" not in made["unmapped"]

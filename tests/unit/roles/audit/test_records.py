@@ -1,0 +1,167 @@
+"""What `strongbox audit` makes of records, and how it finds out that one was changed."""
+
+import gzip
+import json
+import random
+import sys
+from pathlib import Path
+from types import SimpleNamespace
+
+import pytest
+from click.testing import CliRunner
+
+from strongbox.cli.audit import audit
+from strongbox.roles.audit.host import search
+from strongbox.roles.audit.host.chain import check_export
+from strongbox.roles.audit.host.events import parse_event
+
+FILE = Path(__file__).parents[3] / "data/audit/audit-20261222T101500Z.jsonl"
+LINES = FILE.read_bytes().splitlines(keepends=True)
+
+
+def show(*words, file=FILE):
+    done = CliRunner().invoke(audit, ["--since", "2026-12-01", "--file", str(file), *words])
+    return done.output
+
+
+def check(path, lines):
+    path.write_bytes(b"".join(lines))
+    done = CliRunner().invoke(audit, ["check", str(path)])
+    return done.exit_code, done.output
+
+
+@pytest.mark.parametrize(
+    ("words", "found"),
+    [
+        (
+            ["--who", "billing"],
+            ["logged in", "read topic orders ", "payments (1,204 times)"],
+        ),
+        (["--who", "alice"], ["alice as broker@cluster  DeleteTopics topic old"]),
+        (["--who", "*@cluster", "--what", "old"], ["DeleteTopics topic old"]),
+        (["--what", "pay*"], ["read topic orders, payments (1,204 times)"]),
+        (["--what", "DeleteTopics"], ["topic old"]),
+        (["--changes"], ["DeleteTopics topic old"]),
+        (["--refused"], ["Invalid username", "refused: Fetch topic orders", "17 records are miss"]),
+        (["--since", "2026-12-22T10:20", "--who", "billing"], ["(1,204 times)"]),
+        (["--until", "2026-12-22T10:15:01"], ["started: counts every 900 s"]),
+        (["--who", "nobody"], []),
+    ],
+)
+def test_those_are_shown_that_somebody_asks_for(words, found):
+    shown = [line for line in show(*words).splitlines() if line.startswith("2026")]
+    assert len(shown) == len(found)
+    assert all(text in line for text, line in zip(found, shown, strict=True))
+
+
+def test_a_right_to_a_prefix_concerns_each_topic_that_has_it():
+    record = {"time": 1, "resources": [{"name": "ord*"}]}
+    assert search.Wanted(what="orders").has(record)
+    assert not search.Wanted(what="payments").has(record)
+
+
+def test_an_application_is_nobody_else_by_what_its_client_is_called(tmp_path):
+    line = next(line for line in LINES if b"cli-alice" in line)
+    (tmp_path / "export").write_bytes(line.replace(b"broker@cluster", b"billing"))
+    assert "billing  DeleteTopics" in show(file=tmp_path / "export")
+    assert "DeleteTopics" not in show("--who", "alice", file=tmp_path / "export")
+
+
+def test_the_newest_are_shown_when_there_are_too_many():
+    said = show("--most", "2")
+    assert "17 records are missing" in said and "started" not in said
+    assert "6 older events omitted" in said
+
+
+def test_a_time_that_is_none_is_refused():
+    assert "'yesterday' is not a valid time: use" in show("--since", "yesterday")
+
+
+def test_records_that_are_whole_pass_in_any_order_and_twice(tmp_path):
+    mixed = [*LINES, *LINES[2:4]]
+    random.Random(1).shuffle(mixed)
+    code, said = check(tmp_path / "export", mixed)
+    assert (code, "8 events" in said, "hash chain intact" in said) == (0, True, True)
+    assert "17 lost" in said
+
+
+def test_the_oldest_that_is_left_may_follow_anything(tmp_path):
+    assert check(tmp_path / "export", LINES[3:])[0] == 0
+
+
+@pytest.mark.parametrize("number", range(1, len(LINES) - 1))
+def test_a_record_that_is_missing_or_changed_is_found(tmp_path, number):
+    without = LINES[:number] + LINES[number + 1 :]
+    changed = [*LINES]
+    changed[number] = LINES[number].replace(b'"time":179793', b'"time":179792')
+    for lines in (without, changed):
+        code, said = check(tmp_path / "export", lines)
+        assert code == 2
+        assert f"before event {number + 2} at 2026-12-22" in said
+
+
+@pytest.mark.parametrize(
+    "wrapped",
+    [
+        lambda text: f"<110>1 2026-12-22T10:15:00Z kafka-1 kafka - - - {text}",
+        lambda text: json.dumps({"preview": False, "result": {"_raw": text}}),
+        lambda text: json.dumps({"_index": "audit", "_source": json.loads(text)}),
+        lambda text: json.dumps({"_source": {"event": {"original": text}}}),
+    ],
+    ids=["syslog", "Splunk", "Elasticsearch", "Elastic"],
+)
+def test_exports_are_read_as_they_are(tmp_path, wrapped):
+    lines = [f"{wrapped(line.decode().strip())}\n".encode() for line in LINES]
+    assert check(tmp_path / "export", lines)[0] == 0
+    assert "DeleteTopics topic old" in show("--who", "alice", file=tmp_path / "export")
+
+
+@pytest.mark.parametrize("other", [OSError("no route to it"), search.Checked([], 0)])
+def test_a_host_that_tells_nothing_is_not_passed(monkeypatch, tmp_path, other):
+    hosts = {"one": check_export(map(parse_event, LINES), {}), "two": other}
+    # The module itself would patch the standard library under the tests' own processes.
+    asked = SimpleNamespace(checked=lambda inventory, checkpoints: hosts)
+    monkeypatch.setitem(sys.modules, "strongbox.cli.audit_query", asked)
+    (tmp_path / "inventory.py").touch()
+    done = CliRunner().invoke(audit, ["check", "-i", str(tmp_path / "inventory.py")])
+    assert done.exit_code == 1 and "hash chain intact" in done.output
+    assert (
+        "two: audit log could not be read: no route" in done.output
+        or "two: no audit events" in done.output
+    )
+
+
+def test_what_is_no_record_is_told(tmp_path):
+    code, said = check(tmp_path / "export", [*LINES, b"hello\n", b'{"unmapped":{}}\n'])
+    assert (code, "2 lines are not audit events" in said) == (2, True)
+    code, said = check(tmp_path / "empty", [])
+    assert (code, "no audit events found" in said) == (1, True)
+
+
+def test_a_host_looks_into_all_its_files(tmp_path):
+    (tmp_path / FILE.name).write_bytes(b"".join(LINES[4:]))
+    with gzip.open(tmp_path / "audit-20261222T091500Z.jsonl.gz", "wb") as file:
+        file.write(b"".join(LINES[:4]))
+    (tmp_path / "audit-20261222T091500Z.jsonl.gz.new").write_bytes(b"half")
+    found = search.search([str(tmp_path)], vars(search.Wanted()), 3)
+    assert found.lines == [line.decode().strip() for line in LINES[-3:]]
+    assert found.left_out == 5
+    (server,) = search.check_folders([str(tmp_path)]).servers
+    assert (server.count, server.broken) == (8, [])
+
+
+def test_a_host_is_whole_while_a_record_is_written_and_a_file_compressed(tmp_path):
+    (tmp_path / "audit-20261222T091500Z.jsonl").write_bytes(b"".join(LINES[:4]))
+    with gzip.open(tmp_path / "audit-20261222T091500Z.jsonl.gz", "wb") as file:
+        file.writelines(LINES[:4])
+    (tmp_path / FILE.name).write_bytes(b"".join(LINES[4:]) + LINES[0][:50])
+    found = search.check_folders([str(tmp_path)])
+    assert (found.strange, found.servers[0].count, found.servers[0].broken) == (0, 8, [])
+    (tmp_path / FILE.name).write_bytes(b"".join(LINES[5:]))
+    assert len(search.check_folders([str(tmp_path)]).servers[0].broken) == 1
+
+
+def test_a_file_that_is_compressed_meanwhile_is_read(tmp_path):
+    with gzip.open(tmp_path / f"{FILE.name}.gz", "wb") as file:
+        file.writelines(LINES)
+    assert [*search.lines([tmp_path / FILE.name])] == LINES

@@ -1,0 +1,83 @@
+"""A search or check of the hosts says which part of a log it did not see."""
+
+import json
+import os
+import sys
+from dataclasses import asdict
+from types import SimpleNamespace
+
+import pytest
+from click.testing import CliRunner
+
+from strongbox.cli.audit import audit
+from strongbox.roles.audit.host import search
+from strongbox.roles.audit.host.events import Loss
+from tests.unit.roles.audit.test_records import LINES
+
+TIMES = [json.loads(line)["time"] for line in LINES]
+
+
+@pytest.fixture
+def files(tmp_path):
+    """A broker's log with one event in each file."""
+    (tmp_path / "kafka").mkdir()
+    paths = [tmp_path / f"kafka/audit-20261222T10150{at}Z.jsonl" for at in range(7)]
+    for path, line, time in zip(paths, LINES, TIMES, strict=False):
+        path.write_bytes(line)
+        os.utime(path, (time / 1000 + 1,) * 2)
+    return paths
+
+
+@pytest.fixture
+def run(tmp_path, monkeypatch, files):
+    def run(*words, logs=("kafka",)):
+        folders = [str(tmp_path / name) for name in logs]
+        # The module itself would patch the standard library under the tests' own processes.
+        asked = SimpleNamespace(
+            found=lambda _, wanted, most: {"a": search.search(folders, asdict(wanted), most)},
+            checked=lambda _, checkpoints: {"a": search.check_folders(folders, checkpoints)},
+        )
+        monkeypatch.setitem(sys.modules, "strongbox.cli.audit_query", asked)
+        monkeypatch.setattr("strongbox.cli.audit_query", asked, raising=False)
+        (tmp_path / "inventory.py").touch()
+        done = CliRunner().invoke(audit, [*words, "-i", str(tmp_path / "inventory.py")])
+        return done.exit_code, done.output
+
+    return run
+
+
+@pytest.mark.parametrize("words", [["--what", "salaries", "--since", "2026-01-01"], ["check"]])
+@pytest.mark.parametrize("exists", [False, True])
+def test_a_log_on_a_closed_volume_is_not_taken_for_an_empty_one(run, tmp_path, words, exists):
+    assert run(*words)[0] == 0
+    if exists:
+        (tmp_path / "closed").mkdir()
+    code, said = run(*words, logs=("kafka", "closed"))
+    assert code == 1 and f"a: {tmp_path}/closed has no audit events" in said
+
+
+@pytest.mark.parametrize(
+    ("deleted", "since", "said"),
+    [
+        ([], "2026-01-01", ""),
+        ([0, 1, 2], "2026-01-01", "3 events were lost before 2026-12-22 10:15:"),
+        ([0, 1, 2], "2026-12-22T10:20", ""),
+        ([2, 3], "2026-01-01", "2 events were lost between 2026-12-22 10:15:"),
+    ],
+)
+def test_a_search_says_that_events_of_its_period_were_deleted(run, files, deleted, since, said):
+    for at in deleted:
+        files[at].unlink()
+    _, output = run("--what", "salaries", "--since", since)
+    assert said in output and ("may be incomplete" in output) == bool(said)
+
+
+def test_an_old_modification_time_hides_no_file(run, files):
+    for path in files[:-1]:
+        os.utime(path, (0, 0))
+    assert "started" in run("--since", "2026-01-01")[1]
+
+
+def test_an_operator_may_be_behind_what_the_brokers_principal_did_over_its_budget():
+    loss = Loss("a kafka", 1, 1, 2, "", "broker@cluster", is_gap=False)
+    assert search.Wanted(who="alice").is_affected_by(loss)

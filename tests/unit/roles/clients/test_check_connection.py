@@ -1,0 +1,379 @@
+"""The program in each bundle that tells why a client does not connect, run as its owner does."""
+
+import ast
+import datetime
+import io
+import os
+import runpy
+import shutil
+import socket
+import struct
+import subprocess
+import sys
+from contextlib import contextmanager, redirect_stdout
+from dataclasses import replace
+
+import pytest
+
+from strongbox.protocol.kafka_api import Metadata
+from strongbox.roles.clients.client_bundle import LIBRDKAFKA, Client, Issuer, create
+from strongbox.roles.clients.standalone.check_connection import Problem, identity
+from strongbox.roles.kafka.layout import Stores
+from strongbox.roles.tls.pki import profiles
+from strongbox.roles.tls.pki.keys import KeyType, generate
+from strongbox.roles.tls.pki.keystores import StoreType, paths, pem_keystore, pem_truststore
+from strongbox.roles.tls.pki.profiles import AuthorityName
+from tests import signing_ca
+from tests.speed import HANGS_S
+from tests.unit.protocol.test_kafka_api import cluster_answer
+from tests.unit.roles.kafka.test_partition_state import METADATA, broker
+from tests.unit.tls_support import CLUSTER, YEAR, make_cluster
+
+NOW = datetime.datetime.now(datetime.UTC)
+LONG_AGO = NOW - 3 * YEAR
+SASL_HANDSHAKE, NO_LOGIN = 17, struct.pack(">ihi", 1, 34, 0)
+
+
+@pytest.fixture(scope="module")
+def cluster():
+    with pytest.MonkeyPatch.context() as patch:
+        patch.setattr(os, "fsync", lambda _: None)  # a bundle has a dozen files
+        yield make_cluster(LONG_AGO)
+
+
+@pytest.fixture
+def bundle(cluster, tmp_path):
+    return made(cluster, tmp_path)
+
+
+def made(cluster, parent, port=1, at=NOW):
+    authorities, keyring = cluster
+    issuer = Issuer(replace(authorities, folder=parent), keyring, YEAR, at)
+    servers = [f"localhost:{port}"]
+    return create(parent / "clients", Client("orders"), issuer, bootstrap=servers).folder
+
+
+def check(bundle, *arguments):
+    """Its exit code and what it says. In this process, as another one takes long to start."""
+    with (
+        io.TextIOWrapper(io.BytesIO(), "utf-8") as output,
+        redirect_stdout(output),
+        pytest.MonkeyPatch.context() as patch,
+    ):
+        patch.setattr(sys, "argv", ["check.py", *arguments])
+        with pytest.raises(SystemExit) as ended:
+            runpy.run_path(str(bundle / "check.py"), run_name="__main__")
+        output.seek(0)
+        said = output.read()
+    store = bundle / "keystore.pem"
+    secrets = store.read_text().splitlines()[1:3] if store.exists() else []
+    assert not any(secret in said for secret in [it for it in secrets if len(it) > 40])
+    assert "s3cret" not in said
+    return ended.value.code, said
+
+
+def change(path, old, new):
+    text = path.read_text()
+    assert old in text
+    path.write_text(text.replace(old, new))
+
+
+def test_older_pythons_can_read_it(bundle):
+    ast.parse((bundle / "check.py").read_text(), feature_version=(3, 8))
+
+
+def test_it_needs_nothing_but_python(bundle, monkeypatch):
+    """The oldest one where it is there."""
+    monkeypatch.setenv("PYENV_VERSION", "3.8")
+    python = shutil.which("python3.8")
+    if not python or subprocess.run([python, "-c", ""], check=False).returncode:
+        python = sys.executable
+    said = subprocess.run(
+        [python, "-I", "-S", "check.py", "client-spring.properties"],
+        cwd=bundle, capture_output=True, text=True, check=False, timeout=HANGS_S,
+    )  # fmt: skip
+    assert (said.returncode, said.stderr) == (1, "")
+    assert "nothing listens there" in said.stdout
+
+
+def use_key(bundle):
+    """For librdkafka, which takes the key from a file of its own too."""
+    properties = bundle / "librdkafka.properties"
+    change(properties, f"key.location={bundle}/keystore.pem", f"key.location={bundle}/key.pem")
+    (bundle / "key.pem").chmod(0o600)
+    (bundle / "client.properties").unlink()
+
+
+def encrypted_key(bundle):
+    words = ["openssl", "pkcs8", "-topk8", "-in", "keystore.pem", "-out", "key.pem"]
+    subprocess.run([*words, "-passout", "pass:secret"], cwd=bundle, check=True)
+    use_key(bundle)
+
+
+def another_key(bundle):
+    other = made(make_cluster(NOW), bundle.parent / "other")
+    shutil.copy(other / "keystore.pem", bundle / "key.pem")
+    use_key(bundle)
+
+
+def moved(bundle):
+    change(bundle / "client.properties", str(bundle), "/nowhere")
+
+
+def incomplete(bundle):
+    for name in ("client.properties", "librdkafka.properties"):
+        (bundle / name).unlink()
+
+
+def open_to_all(bundle):
+    (bundle / "keystore.pem").chmod(0o644)
+
+
+def plaintext(bundle):
+    change(bundle / "client.properties", "security.protocol=SSL\n", "")
+
+
+def no_type(bundle):
+    change(bundle / "client.properties", "ssl.truststore.type=PEM\n", "")
+
+
+def blocks(bundle):
+    """The key and its certificate."""
+    key, begin, certificate = (bundle / "keystore.pem").read_text().partition("-----BEGIN CERT")
+    return key, begin + certificate
+
+
+def older_key(bundle):
+    words = ["openssl", "pkey", "-traditional", "-in", "keystore.pem"]
+    made = subprocess.run(words, cwd=bundle, check=True, capture_output=True, text=True)
+    (bundle / "keystore.pem").write_text(made.stdout + blocks(bundle)[1])
+
+
+def no_certificate(bundle):
+    (bundle / "keystore.pem").write_text(blocks(bundle)[0])
+
+
+def issuer_first(bundle):
+    key, certificate = blocks(bundle)
+    issuer = signing_ca.root("Company root", NOW, key=generate(KeyType.RSA_3072)).certificate
+    (bundle / "keystore.pem").write_text(key + signing_ca.pem(issuer).decode() + certificate)
+
+
+def no_authority(bundle):
+    (bundle / "truststore.pem").write_text("-----BEGIN CERTIFICATE-----\n")
+
+
+def without_domain(bundle):
+    (bundle / "messages.properties").write_text("strongbox.writer = orders\n")
+
+
+def open_signing_key(bundle):
+    without_signing_key(bundle)
+    (bundle / "writer.pem").touch()
+    (bundle / "writer.pem").chmod(0o644)
+
+
+def without_signing_key(bundle):
+    (bundle / "messages.properties").write_text(
+        f"strongbox.domain = payments\nstrongbox.writer.key.file = {bundle}/writer.pem\n"
+    )
+
+
+@pytest.mark.parametrize(
+    ("spoil", "said"),
+    [
+        (moved, "/nowhere/truststore.pem: No such file or directory\n      put it there"),
+        (incomplete, "client.properties: No such file or directory\n      put it there"),
+        (open_to_all, "everybody on this machine can read"),
+        (plaintext, "security.protocol is PLAINTEXT, and brokers speak TLS only"),
+        (no_authority, "truststore.pem is not a PEM file in UTF-8"),
+        (no_type, "truststore.pem is PEM, but ssl.truststore.type is not"),
+        (older_key, "keystore.pem is not PKCS#8"),
+        (no_certificate, "there is no certificate in"),
+        (issuer_first, "is not the key of the first certificate in"),
+        (another_key, "key.pem is not the key of"),
+        (encrypted_key, "key.pem cannot be read\n      set ssl.key.password"),
+        (without_domain, "strongbox.domain is not set"),
+        (without_signing_key, "writer.pem: No such file or directory"),
+        (open_signing_key, "can read"),
+        (lambda _: None, "localhost:1: nothing listens there"),
+    ],
+)
+def test_what_is_wrong_here_is_told(bundle, spoil, said):
+
+    spoil(bundle)
+    code, told = check(bundle)
+    assert code == 1
+    assert said in told
+
+
+def test_a_key_with_a_password_is_opened(bundle):
+    encrypted_key(bundle)
+    with (bundle / "librdkafka.properties").open("a") as file:
+        file.write("ssl.key.password=secret\n")
+    assert "nothing listens there" in check(bundle)[1]
+
+
+def test_stores_for_older_java_clients_are_opened(bundle):
+    properties = bundle / "client-pkcs12.properties"
+    assert "nothing listens there" in check(bundle, str(properties))[1]
+    change(properties, "ssl.truststore.password=", "ssl.truststore.password=not-")
+    code, told = check(bundle, str(properties))
+    assert code == 1
+    assert "truststore.p12 is not a PEM file, and openssl cannot open it with its password" in told
+
+
+def saved(file, encoding):
+    def spoil(bundle):
+        (bundle / file).write_text((bundle / file).read_text(), encoding)
+
+    return spoil
+
+
+def written(old, new, file="client.properties"):
+    return lambda bundle: change(bundle / file, old, new)
+
+
+def without_comments(bundle):
+    properties = bundle / "client.properties"
+    lines = properties.read_text().splitlines(keepends=True)
+    properties.write_text("\ufeff" + "".join(line for line in lines if line[0] != "#"))
+
+
+def is_told(said, properties):
+    """Whether that is the problem with these settings; empty for none."""
+    try:
+        identity(properties)
+    except Problem as problem:
+        return bool(said) and said in " ".join(problem.args)
+    return not said
+
+
+TRUSTSTORE = "ssl.truststore.location="
+
+
+@pytest.mark.parametrize(
+    ("change", "said"),
+    [
+        (written("=", ": "), ""),
+        (written("localhost:1", "SSL://localhost:1, [::1]:1,"), ""),
+        (written("\n", "\r"), ""),
+        (saved("client.properties", "utf-8-sig"), ""),  # the mark is before a comment
+        (saved("truststore.pem", "utf-8-sig"), ""),
+        (written("\n", "\n\n  ", "keystore.pem"), ""),
+        (
+            without_comments,
+            "begins with a byte-order mark, which Java takes for a part of the name",
+        ),
+        (saved("client.properties", "utf-16"), "it is UTF-16 save it again as UTF-8"),
+        (saved("keystore.pem", "utf-16"), "keystore.pem is not a PEM file in UTF-8"),
+        (written(TRUSTSTORE, f"{TRUSTSTORE}/b\xfccher"), r"write /b\u00fccher/"),
+        (written(TRUSTSTORE, f"{TRUSTSTORE}C:\\kafka"), "write '/' in place of"),
+        (written(TRUSTSTORE, f"{TRUSTSTORE}C:\\users"), "has '\\u' without four digits after it"),
+        (written(TRUSTSTORE, f"{TRUSTSTORE}~"), "write the full path"),
+        (written(TRUSTSTORE, f'{TRUSTSTORE}"'), "write the path alone"),
+        (written(f"{TRUSTSTORE}/", TRUSTSTORE), "starts at the client's working directory, now /"),
+        (written("type=PEM", "type=pem"), "store.type=PEM"),
+        (written(TRUSTSTORE, f"ssl.truststore.password=x\n{TRUSTSTORE}"), "Java refuses for PEM"),
+        (written(TRUSTSTORE, f"ssl.key.password=x\n{TRUSTSTORE}"), "is not encrypted"),
+        (written("=https", "=none"), "is 'none', which the client does not know"),
+    ],
+)
+def test_java_s_properties_are_read_as_java_does(bundle, change, said):
+    change(bundle)
+    assert is_told(said, bundle / "client.properties")
+
+
+@pytest.mark.parametrize(
+    ("change", "said"),
+    [
+        (written("localhost:1", "ssl://localhost", LIBRDKAFKA), ""),
+        (
+            written("localhost:1", "sasl_ssl://localhost", LIBRDKAFKA),
+            "does not match security.protocol",
+        ),
+        (saved(LIBRDKAFKA, "utf-8-sig"), "byte-order mark save it again without one"),
+        (written("=ssl", " ssl", LIBRDKAFKA), "has no '=' in line 4"),
+        (written("=https", "=", LIBRDKAFKA), "is '', which the client does not know"),
+        (written("ssl.certificate.location", "#", LIBRDKAFKA), "no certificate in the properties"),
+    ],
+)
+def test_librdkafka_s_properties_are_read_as_its_clients_do(bundle, change, said):
+    change(bundle)
+    assert is_told(said, bundle / LIBRDKAFKA)
+
+
+def test_an_expired_certificate_is_told(cluster, tmp_path):
+    code, told = check(made(cluster, tmp_path, at=LONG_AGO))
+    assert code == 1
+    assert "keystore.pem has expired (this machine's time is 20" in told
+    assert "or your corporate CA" in told
+
+
+@contextmanager
+def listening(
+    cluster, folder, since = NOW,
+    answers = None
+):  # fmt: skip
+    """The CLIENT listener of a broker, whose certificate lasts a year."""
+    authorities, keyring = cluster
+    spec = profiles.broker_client_listener(CLUSTER, "localhost")
+    own = keyring.issue(spec, authorities.current(AuthorityName.CLIENTS, since), YEAR, since)
+    (folder / "server.pem").write_bytes(pem_keystore(own))
+    (folder / "trusted.pem").write_bytes(
+        pem_truststore(authorities.trusted(AuthorityName.CLIENTS, NOW))
+    )
+    store = paths(str(folder / "client"), StoreType.PEM)
+    with broker(Stores(store, store), answers or {}) as port:
+        yield port
+
+
+def test_a_broker_s_expired_certificate_is_told(cluster, tmp_path):
+    with listening(cluster, tmp_path, since=LONG_AGO) as port:
+        code, told = check(made(cluster, tmp_path, port))
+    assert code == 1
+    assert "its certificate is not valid now (this machine's time is 20" in told
+
+
+@pytest.mark.parametrize(
+    ("does", "said"),
+    [
+        (socket.socket.close, "it closes the connection, as a port without TLS does"),
+        (lambda client: client.sendall(b"SSH-2.0-OpenSSH\r\n"), "it does not speak TLS"),
+        (lambda _: None, "it accepts connections, but does not answer in 1 s"),
+    ],
+)
+def test_a_port_that_does_not_answer_as_a_broker_is_told(cluster, tmp_path, does, said):
+    with socket.create_server(("127.0.0.1", 0)) as server:
+        bundle = made(cluster, tmp_path, server.getsockname()[1])
+        change(
+            bundle / "check.py",
+            "_ANSWERED_S, _AT_ONCE = 5, 15,",
+            f"_ANSWERED_S, _AT_ONCE = 5, {1 if 'in 1 s' in said else HANGS_S},",
+        )
+        program = subprocess.Popen(
+            [sys.executable, bundle / "check.py"], stdout=subprocess.PIPE, text=True
+        )
+        with server.accept()[0] as client:
+            # Unread bytes would make a reset of what is closed or sent.
+            client.recv(1 << 16)
+            does(client)
+            told = program.communicate(timeout=HANGS_S)[0]
+    assert program.returncode == 1
+    assert said in told
+
+
+def test_a_broker_s_address_that_clients_cannot_reach_is_told(cluster, tmp_path):
+    """As behind a load balancer that only the first connection goes through."""
+    answers = {
+        SASL_HANDSHAKE: NO_LOGIN,
+        METADATA: cluster_answer(Metadata({2: "localhost:1"}, 2, [])),
+    }
+    with listening(cluster, tmp_path, answers=answers) as port:
+        code, told = check(made(cluster, tmp_path, port))
+    assert code == 1
+    assert f"ok    localhost:{port}\n" in told
+    assert (
+        "FAIL  localhost:1, advertised by the brokers: nothing listens there (connection refused)\n"
+        "      ask the cluster" in told
+    )

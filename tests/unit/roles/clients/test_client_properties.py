@@ -1,0 +1,97 @@
+"""That settings are read as Java reads them."""
+
+import base64
+import subprocess
+
+import pytest
+from hypothesis import given
+from hypothesis import strategies as st
+
+from strongbox.roles.clients.standalone.client_properties import (
+    of_jaas,
+    of_java,
+    settings_in,
+    words_of_jaas,
+)
+from tests.examples import examples
+from tests.speed import JAVA
+from tests.unit.roles.tls.test_keystores import DATA, java_compiles
+
+pytestmark = pytest.mark.skipif(not java_compiles(), reason="no JDK that runs a .java file")
+
+
+@pytest.fixture(scope="module")
+def java():
+    """What it makes of a file: each key and its value, or each word and its kind."""
+    with subprocess.Popen(
+        [*JAVA, DATA / "ReadProperties.java"], stdin=subprocess.PIPE, stdout=subprocess.PIPE
+    ) as process:
+
+        def read(data, how=b""):
+            process.stdin.write(how + base64.b64encode(data) + b"\n")
+            process.stdin.flush()
+            said = base64.b64decode(process.stdout.readline()).decode()
+            return said.split("\0") if said else []
+
+        yield read
+
+
+def texts(*parts):
+    return st.lists(st.sampled_from(parts), max_size=12).map("".join)
+
+
+@examples(100)
+@given(texts(*"ab=:#! \t\f\r\n\\ü", r"\u00fc", r"\u00g", "\\\n", "\\t", "a=b\n"))
+def test_properties(java, text):
+    told = java(text.encode("latin-1"))
+    try:
+        found = of_java(text)
+    except ValueError:
+        assert told == ["refused"]
+        return
+    # No setting is called "", which Java makes of a '\\' before the end.
+    wanted = dict(zip(told[::2], told[1::2], strict=True))
+    assert {**found, "": ""} == {**wanted, "": ""}
+
+
+@examples(100)
+@given(texts(*"ab=;\"'/*-.19_$ \t\n\\ü", "//", "/*", "*/", r"\"", r"\101", r"\n", 'a="b"'))
+def test_jaas(java, text):
+    told = java(f"{text};".encode(), b"words ")
+    found = [(kind, "" if kind == "n" else word) for kind, word in words_of_jaas(f"{text};")]
+    assert found == list(zip(told[::2], told[1::2], strict=True))
+
+
+LOGIN = 'a.ScramLoginModule required username="orders" password="a\\\\b";'
+
+
+@pytest.mark.parametrize(
+    ("text", "read"),
+    [
+        (LOGIN, True),
+        (LOGIN.replace('"', "'"), True),
+        (LOGIN.replace('"orders"', "orders /* ours */"), True),
+        (LOGIN.replace(";", ""), False),
+        (LOGIN.replace("required ", ""), False),
+        (LOGIN.replace("password", '# password="x" password'), False),
+        (LOGIN + LOGIN, False),
+    ],
+)
+def test_a_login_is_read_where_kafka_reads_it(text, read):
+    try:
+        assert (of_jaas(text) == {"username": "orders", "password": r"a\b"}) is read
+    except ValueError:
+        assert not read
+
+
+def test_other_names_of_a_setting():
+    spring = (
+        b"spring.kafka.bootstrap-servers=a:1\nspring.kafka.properties.ssl.truststore.type=PEM\n"
+    )
+    assert settings_in(spring)["bootstrap.servers"] == "a:1"
+    found = settings_in(
+        b"metadata.broker.list=a:1\nsasl.mechanisms=PLAIN\nsasl.password=a\\\nx=y\n"
+    )
+    assert found == {
+        "bootstrap.servers": "a:1", "sasl.mechanism": "PLAIN", "sasl.password": "a\\", "x": "y"
+    }  # fmt: skip

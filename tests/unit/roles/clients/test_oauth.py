@@ -1,0 +1,197 @@
+"""What applications and people do with a company's accounts before they come to a broker, with a
+provider on loopback."""
+
+import io
+import json
+import os
+import shutil
+import subprocess
+import sys
+from dataclasses import replace
+from urllib.request import HTTPRedirectHandler
+
+import pytest
+
+from strongbox.roles.clients.client_bundle import Client, Issuer, create
+from strongbox.roles.clients.oauth_config import Bearer
+from strongbox.roles.clients.standalone import oauth
+from strongbox.roles.clients.standalone.oauth import Problem, claims_of
+from strongbox.roles.clients.standalone.oidc_login import Login
+from tests.provider import Provider
+from tests.speed import HANGS_S, nobody
+from tests.unit.roles.clients.test_check_connection import NOW, change, check
+from tests.unit.tls_support import YEAR, make_cluster
+
+
+@pytest.fixture(scope="module")
+def cluster():
+    return make_cluster(NOW)
+
+
+@pytest.fixture
+def provider(tmp_path):
+    made = Provider(tmp_path)
+    made.start()
+    yield made
+    made.stop()
+
+
+def made(cluster, provider, parent, **bearer):
+    """A bundle for a broker that is not there."""
+    authorities, keyring = cluster
+    issuer = Issuer(replace(authorities, folder=parent), keyring, YEAR, NOW)
+    login = Bearer(
+        **{
+            "issuer": provider.issuer, "endpoint": f"{provider.issuer}/token", "claim": "azp",
+            "audience": "kafka", "values": ["billing"], "authorities": [provider.root], **bearer,
+        }
+    )  # fmt: skip
+    client = Client("billing", listener="STAFF", login=login)
+    with nobody() as (_, port):
+        return create(parent / "clients", client, issuer, bootstrap=[f"localhost:{port}"]).folder
+
+
+def filled_in(bundle, secret):
+    """As its owner does."""
+    for file in bundle.glob("*.properties"):
+        file.write_text(file.read_text().replace("YOUR-SECRET", secret))
+    return bundle
+
+
+@pytest.mark.parametrize("name", ["client.properties", "librdkafka.properties"])
+def test_a_token_that_brokers_take_is_told(cluster, provider, tmp_path, name):
+    bundle = filled_in(made(cluster, provider, tmp_path), provider.secret("billing"))
+    code, said = check(bundle, str(bundle / name))
+    assert f"ok    {provider.issuer}/token: a token of billing\n" in said
+    assert (code, "nothing listens there" in said, "eyJ" in said) == (1, True, False)
+
+
+def test_a_secret_goes_to_nobody_whom_the_provider_names(monkeypatch):
+    def sent_on(request, **_):
+        url = "https://login.example.org/token"
+        there = HTTPRedirectHandler().redirect_request(request, None, 302, "", {}, url)
+        assert request.has_header("Authorization")
+        assert not there.has_header("Authorization")
+        return io.StringIO("{}")
+
+    monkeypatch.setattr(oauth, "urlopen", sent_on)
+    assert oauth.ask_provider("https://login.example.com/token", "", {"a": "b"}, "id:secret") == {}
+
+
+CAUSES = {
+    "the issuer {issuer}2, but brokers expect": {"iss": "{issuer}2"},
+    "the audience mail, but brokers expect the audience kafka": {"aud": "mail"},
+    "have no audience, but brokers expect": {"aud": None},
+    "has already expired (this machine's time is": {"exp": 1700000000},
+    "have azp = 9c1e, but brokers expect billing": {"azp": "9c1e"},
+}
+
+
+@pytest.mark.parametrize("cause", CAUSES)
+def test_each_cause_is_one_line(cluster, provider, tmp_path, cause):
+    issuer = provider.issuer
+    provider.claims["billing"] = {
+        name: value.format(issuer=issuer) if isinstance(value, str) else value
+        for name, value in CAUSES[cause].items()
+    }
+    bundle = filled_in(made(cluster, provider, tmp_path), provider.secret("billing"))
+    code, said = check(bundle)
+    assert (code, said.count("FAIL")) == (1, 1)
+    assert cause.format(issuer=issuer) in said.splitlines()[1]
+
+
+def away(provider, bundle):
+    provider.stop()
+    return "the identity provider cannot be reached: Connection refused"
+
+
+def not_filled_in(provider, bundle):
+    change(bundle / "client.properties", "wrong", "YOUR-SECRET")
+    return "no client ID and secret yet"
+
+
+def wrong_secret(provider, bundle):
+    return "it gives billing no token: unknown or wrong"
+
+
+def another_authority(provider, bundle):
+    shutil.copy(bundle / "truststore.pem", bundle / "provider.pem")
+    return f"its certificate is not signed by a CA in {bundle}/provider.pem"
+
+
+def no_jwt(provider, bundle):
+    provider.secret, provider.token = (lambda _: "wrong"), (lambda _: "opaque")
+    return "tokens that are not JWTs"
+
+
+@pytest.mark.parametrize("why", [away, not_filled_in, wrong_secret, another_authority, no_jwt])
+def test_a_provider_that_gives_no_token_is_told(cluster, provider, tmp_path, why):
+    bundle = filled_in(made(cluster, provider, tmp_path), "wrong")
+    expected = why(provider, bundle)
+    code, said = check(bundle)
+    assert (code, said.count("FAIL")) == (1, 1)
+    assert expected in said.splitlines()[1]
+
+
+PEOPLE = {"claim": "preferred_username", "values": ["@example.com"], "person_client": "kafka-shell"}
+TELL = """
+import json, os, pathlib
+folder = pathlib.Path(os.environ["KAFKA_LOGIN"])
+print(json.dumps([str(folder), {path.name: path.read_text() for path in folder.iterdir()}]))
+"""
+
+
+def log_in(bundle, provider, *command):
+    """With a browser whose user has logged in already."""
+    return subprocess.run(
+        [sys.executable, "-I", bundle / "login.py", *command],
+        env={**os.environ, "BROWSER": provider.browser, "XDG_RUNTIME_DIR": str(bundle.parent)},
+        capture_output=True, text=True, check=False, timeout=HANGS_S,
+    )  # fmt: skip
+
+
+@pytest.mark.parametrize("how", [(), ("--code",)], ids=["browser", "code"])
+def test_a_person_logs_in_and_leaves_nothing(cluster, provider, tmp_path, how):
+    provider.pending = 1
+    bundle = made(cluster, provider, tmp_path, **PEOPLE)
+    result = log_in(bundle, provider, *how, sys.executable, "-c", TELL)
+    assert (result.returncode, "You are Anna@example.com." in result.stderr) == (0, True), result
+    folder, files = json.loads(result.stdout)
+    assert "YOUR-SECRET" not in str(files) and "eyJ" not in str(files)
+    assert not os.path.exists(folder)  # noqa: PTH110
+    assert {path.parent for path in tmp_path.rglob("*.properties")} == {bundle}
+
+
+def test_clients_are_the_person_while_the_login_lasts(cluster, provider, tmp_path):
+    bundle = made(cluster, provider, tmp_path, **PEOPLE)
+    code, said = check(bundle)
+    assert (code, "nobody is logged in\n      run login.py" in said) == (1, True)
+    told = f"{sys.executable} {bundle}/check.py $KAFKA_LOGIN/"
+    result = log_in(
+        bundle, provider, "sh", "-c", f"{told}client.properties; {told}librdkafka.properties"
+    )
+    assert result.stdout.count("/: a token of Anna@example.com\n") == 2, result
+    assert "everybody on this machine" not in result.stdout
+
+
+def test_a_login_outlives_its_first_token(cluster, provider, tmp_path):
+    login = Login(made(cluster, provider, tmp_path, **PEOPLE))
+    given = provider.give(client="kafka-shell")
+    login.ask(grant_type="refresh_token", refresh_token=given)
+    first = login.token()["access_token"]
+    assert login.token()["access_token"] == first
+    login.due, provider.person = 0, "anna@example.com"
+    assert claims_of(login.token()["access_token"])["preferred_username"] == "anna@example.com"
+    provider.stop()
+    login.due = 0
+    assert login.token()["access_token"]
+    login.ends = 0
+    with pytest.raises(Problem, match="your login has expired"):
+        login.token()
+
+
+def test_a_login_that_the_provider_refuses_is_told(cluster, provider, tmp_path, monkeypatch):
+    refused = "{redirect_uri}?error=access_denied&state={state}"
+    monkeypatch.setattr(provider, "authorize", lambda query: refused.format(**query))
+    result = log_in(made(cluster, provider, tmp_path, **PEOPLE), provider, "true")
+    assert (result.returncode, "refused the login: access_denied" in result.stderr) == (1, True)

@@ -1,0 +1,328 @@
+"""Declarations, bundles, check.py and login.py with identity providers as they really are."""
+
+import ssl
+from dataclasses import replace
+from pathlib import Path
+
+import pytest
+from cryptography import x509
+
+from lab.load import read_properties
+from strongbox.engine.settings import SettingsError
+from strongbox.operator_io.secret_source import Secret
+from strongbox.roles.clients import client_bundle, oidc_discovery
+from strongbox.roles.clients.client_bundle import Client, Issuer, Login, create
+from strongbox.roles.clients.standalone import oauth
+from strongbox.roles.clients.standalone.oauth import Problem
+from strongbox.roles.clients.standalone.token_claims import SUBJECT_CLAIM, user_claims
+from strongbox.wiring import bearer
+from tests import signing_ca
+from tests.provider_shapes import CLIENT, SHAPES
+from tests.speed import nobody
+from tests.unit.roles.clients.test_check_connection import NOW, change, check
+from tests.unit.roles.clients.test_oauth import PEOPLE, cluster, filled_in, log_in, made, provider
+from tests.unit.roles.kafka.test_settings import PROVIDER, load, staff
+from tests.unit.roles.tls.test_external_ca import _plain
+from tests.unit.tls_support import YEAR
+
+__all__ = ["cluster", "provider"]
+FILES = ["client.properties", "librdkafka.properties"]
+
+
+def declared(**changes):
+    return load(kafka_listeners={"STAFF": staff(provider=PROVIDER | changes)})
+
+
+def issued(cluster, parent, listener, name="billing", renew=False):
+    """The bundle that `strongbox client` writes, for a broker that is not there."""
+    authorities, keyring = cluster
+    issuer = Issuer(replace(authorities, folder=parent), keyring, YEAR, NOW)
+    login = bearer(load(kafka_listeners={"STAFF": listener}).entrances[1], name)
+    with nobody() as (_, port):
+        client, servers = Client(name, listener="STAFF", login=login), [f"localhost:{port}"]
+        return create(parent / "clients", client, issuer, bootstrap=servers, renew=renew).folder
+
+
+def token_line(bundle, name):
+    """What check.py says of the token, with the remedy."""
+    return "\n".join(check(bundle, str(bundle / name))[1].splitlines()[1:3])
+
+
+def test_a_listener_without_a_proof_is_warned_of():
+    (line,) = declared().unproven_applications
+    assert "STAFF: a user who logs in through the OIDC client of billing may be" in line
+    assert "set 'application_proof'" in line
+    assert not declared(application_proof={"client_id": "{azp}"}).unproven_applications
+    assert not declared(claim="sub").unproven_applications
+    assert not load(kafka_listeners={"STAFF": staff(applications={})}).unproven_applications
+    assert declared(issuer="https://auth0.com.example.com/").unproven_applications
+
+
+def test_auth0_s_default_proof_does_not_lock_out_applications_named_by_a_custom_claim():
+    """Their `sub` has the client's ID, not that claim's value."""
+    found = declared(issuer="https://bank.eu.auth0.com/", claim="https://example.com/app")
+    assert found.listeners["STAFF"].provider.proof == {}
+    assert found.unproven_applications
+
+
+@pytest.mark.parametrize(
+    ("changes", "reason"),
+    [
+        ({"application_proof": {"azp": "9c1e"}}, "azp = 9c1e does not tell an application's"),
+        ({"application_proof": {"aud": "kafka"}}, "aud = kafka does not tell"),
+        ({"application_proof": {"azpacr": "1"}}, "azpacr = 1 does not tell"),
+        ({"application_proof": {"appidacr": "2"}}, "appidacr = 2 does not tell"),
+        ({"application_proof": {"ver": "2.0"}}, "ver = 2.0 does not tell"),
+        ({"application_proof": {"sub": "{sub}"}}, "does not tell"),
+        ({"application_proof": {"sub": "x\nSTAFF admin y"}}, "is not a valid value for sub"),
+        ({"application_proof": {"sub": "{azp"}}, "is not a valid value for sub"),
+        ({"application_proof": {"sub": ""}}, "is not a valid value for sub"),
+        ({"application_proof": {"s b": "x"}}, "is not the name of a claim"),
+        ({"audience": None}, "set 'scope' to a scope that is granted only for Kafka"),
+        ({"issuer": "http://a.example,http://b.example"}, "is not an https URL"),
+        ({"tokens": "http://login.example.com/token"}, "is not an https URL"),
+    ],
+)
+def test_refused_declarations(changes, reason):
+    with pytest.raises(SettingsError, match=reason):
+        declared(**changes)
+
+
+@pytest.mark.parametrize("name", SHAPES)
+def test_check_passes_an_application_and_no_user(cluster, provider, tmp_path, name):
+    shape = SHAPES[name]
+    settings = load(kafka_listeners={"STAFF": shape.listener(provider)})
+    assert settings.ways_in and not settings.unproven_applications
+    bundle = filled_in(issued(cluster, tmp_path, shape.listener(provider)), provider.secret(CLIENT))
+    provider.claims[CLIENT] = shape.claims(shape.application)
+    for file in FILES:
+        assert token_line(bundle, file).startswith(f"ok    {provider.issuer}/token: a token of 9c")
+    # librdkafka before 2.14 refuses the property.
+    needed, librdkafka = "sub" not in shape.application, bundle / FILES[1]
+    assert (SUBJECT_CLAIM in read_properties(librdkafka)) is needed
+    assert f"librdkafka from {'2.14' if needed else '2.11'} on" in librdkafka.read_text()
+    provider.claims[CLIENT] = shape.claims(shape.user)
+    assert "`application_proof` of the listener's provider" in token_line(bundle, FILES[0])
+
+
+@pytest.mark.parametrize("name", SHAPES)
+def test_the_page_has_each_proof(name):
+    page = (Path(__file__).parents[4] / "docs" / "oidc.md").read_text()
+    proof = SHAPES[name].declared.get("application_proof")
+    assert not proof or f"`{proof}`".replace("'", '"') in page
+
+
+def test_a_token_without_sub_is_refused_as_by_librdkafka(cluster, provider, tmp_path):
+    listener = staff(provider=provider.declared(person_client="kafka-shell"))
+    provider.claims[CLIENT] = {"sub": None}
+    bundle = filled_in(issued(cluster, tmp_path, listener), provider.secret(CLIENT))
+    assert token_line(bundle, FILES[0]).startswith("ok")
+    said = token_line(bundle, FILES[1])
+    assert "have no sub claim" in said and f"add {SUBJECT_CLAIM}=azp to" in said
+    with (bundle / FILES[1]).open("a") as file:
+        file.write(f"{SUBJECT_CLAIM}=azp\n")
+    assert token_line(bundle, FILES[1]).startswith("ok")
+    issued(cluster, tmp_path, listener, renew=True)
+    assert token_line(bundle, FILES[1]).startswith("ok")
+
+
+@pytest.mark.parametrize(
+    ("claims", "cause"),
+    [
+        ({"sub": ""}, "have no sub claim"),
+        ({"sub": 7}, "have no sub claim"),
+        ({"exp": "4102444800"}, "no exp claim that is a number"),
+        ({"iat": None}, "no iat claim that is a number"),
+        ({"nbf": 4102444800}, "is not valid yet"),
+        ({"scope": ""}, "an empty scope claim"),
+    ],
+)
+def test_check_refuses_the_claims_that_kafka_refuses(cluster, provider, tmp_path, claims, cause):
+    provider.claims["billing"] = claims
+    bundle = filled_in(made(cluster, provider, tmp_path), provider.secret("billing"))
+    assert cause in token_line(bundle, FILES[1])
+
+
+@pytest.mark.parametrize(
+    ("file", "setting"),
+    [
+        (FILES[0], "sasl.login.callback.handler.class"),
+        (FILES[0], "sasl.oauthbearer.token.endpoint.url"),
+        (FILES[1], "sasl.oauthbearer.method"),
+    ],
+)
+def test_check_misses_what_a_client_needs_for_tokens(cluster, provider, tmp_path, file, setting):
+    bundle = filled_in(made(cluster, provider, tmp_path), provider.secret("billing"))
+    change(bundle / file, f"{setting}=", "#")
+    assert f"{setting} is not" in token_line(bundle, file)
+
+
+def test_check_misses_the_scope_that_stands_for_an_audience(cluster, provider, tmp_path):
+    shape = SHAPES["COGNITO"]
+    bundle = filled_in(issued(cluster, tmp_path, shape.listener(provider)), provider.secret(CLIENT))
+    provider.claims[CLIENT] = shape.claims(shape.application | {"scope": "mail/send"})
+    assert "lack the scope kafka/access" in token_line(bundle, FILES[0])
+
+
+def test_check_knows_why_a_broker_takes_a_token_for_a_user_s():
+    assert user_claims({"scp": "openid", "sid": "1"}, "") == ["sid", "scp"]
+    assert not user_claims({"sid": "1", "azp": "A", "preferred_username": "service-account-a"}, "")
+
+
+def serve_with(provider, ca, name="localhost"):
+    provider.stop()
+    subject = x509.Name.from_rfc4514_string("CN=login")
+    identity = ca.identity(subject, NOW - signing_ca.DAY, 30, [x509.DNSName(name)])
+    provider._identity.write_bytes(identity)
+    provider.authorities.write_bytes(signing_ca.pem(ca.certificate))
+    provider.start()
+    return lambda: oauth.ask_provider(f"{provider.issuer}/keys", str(provider.authorities))
+
+
+def test_the_provider_is_trusted_alike_on_every_python(provider, monkeypatch):
+    """Python 3.13 is strict by default; older ones trust only roots."""
+    root = signing_ca.root("Web root", NOW - 2 * signing_ca.DAY)
+    assert serve_with(provider, root.subordinate("Web issuing", NOW - 2 * signing_ca.DAY))()
+    default = ssl.create_default_context
+
+    def as_in_3_13(**given):
+        made = default(**given)
+        made.verify_flags |= ssl.VERIFY_X509_STRICT
+        return made
+
+    monkeypatch.setattr(ssl, "create_default_context", as_in_3_13)
+    monkeypatch.setattr("tests.unit.test_tls_external.LONG_AGO", NOW - 2 * signing_ca.DAY)
+    assert serve_with(provider, _plain(None))()
+
+
+def test_a_wrong_host_name_is_not_blamed_on_the_ca(provider):
+    ask = serve_with(provider, signing_ca.root("Web root", NOW - 2 * signing_ca.DAY), "other.test")
+    with pytest.raises(Problem, match="its certificate is refused: Hostname mismatch"):
+        ask()
+
+
+def publish(provider, monkeypatch, **documents):
+    """Serve discovery documents below these paths, each with its endpoints below another."""
+    pages = provider.pages
+    for place, (endpoints, more) in documents.items():
+        document = {
+            f"{name}_endpoint": f"{provider.issuer}{endpoints}/{path}"
+            for name, path in (("token", "token"), ("device_authorization", "device"))
+        } | more
+        pages[f"{place}/.well-known/openid-configuration"] = lambda document=document: document
+    monkeypatch.setattr(type(provider), "pages", pages)
+
+
+def record(provider, monkeypatch, edit=lambda path, form, answer: answer):
+    """The forms that the provider gets, by path; *edit* changes its answers."""
+    forms, answer = {}, provider.answer
+
+    def answering(path, form):
+        forms[path] = form
+        status, body = answer(f"/{path.rpartition('/')[2]}", form)
+        return status, edit(path, form, body)
+
+    monkeypatch.setattr(provider, "answer", answering)
+    return forms
+
+
+def people(cluster, provider, parent, issuer, tokens, **more):
+    provider.claims["kafka-shell"] = {"iss": issuer}
+    endpoint = f"{provider.issuer}{tokens}/token"
+    return made(cluster, provider, parent, issuer=issuer, endpoint=endpoint, **PEOPLE, **more)
+
+
+def test_entra_v1_tokens_come_from_the_declared_v2_endpoint(
+    cluster, provider, tmp_path, monkeypatch
+):
+    documents = {"/t": ("/t/oauth2", {}), "/t/v2.0": ("/t/oauth2/v2.0", {})}
+    publish(provider, monkeypatch, **documents)
+    forms = record(provider, monkeypatch)
+    scope, issuer = "api://kafka/.default", f"{provider.issuer}/t/"
+    bundle = people(cluster, provider, tmp_path, issuer, "/t/oauth2/v2.0", scope=scope)
+    result = log_in(bundle, provider, "--code", "true")
+    assert (result.returncode, "login.py:" in result.stderr) == (0, False), result
+    assert {*forms} == {"/t/oauth2/v2.0/device", "/t/oauth2/v2.0/token"}
+    assert forms["/t/oauth2/v2.0/device"]["scope"] == f"openid {scope} offline_access"
+
+
+def test_entra_v1_endpoints_get_their_own_parameters(cluster, provider, tmp_path, monkeypatch):
+    def as_draft(path, form, answer):
+        return {name.replace("_uri", "_url"): str(value) for name, value in answer.items()}
+
+    publish(provider, monkeypatch, **{"/t": ("/t/oauth2", {"tenant_region_scope": "EU"})})
+    forms = record(provider, monkeypatch, as_draft)
+    bundle = people(cluster, provider, tmp_path, f"{provider.issuer}/t/", "/t/oauth2")
+    result = log_in(bundle, provider, "--code", "true")
+    assert (result.returncode, "/activate and enter WDJB" in result.stderr) == (0, True), result
+    assert [form["resource"] for form in forms.values()] == ["kafka", "kafka"]
+    assert forms["/t/oauth2/token"]["code"]
+
+
+def test_the_issuer_of_ad_fs_is_never_fetched(cluster, provider, tmp_path, monkeypatch):
+    asked, authorize = [], provider.authorize
+    monkeypatch.setattr(provider, "authorize", lambda it: asked.append(it) or authorize(it))
+    more = {"authorization_endpoint": f"{provider.issuer}/authorize?realm=bank"}
+    publish(provider, monkeypatch, **{"/adfs": ("/adfs/oauth2", more)})
+    with nobody() as (_, port):
+        issuer = f"http://localhost:{port}/adfs/services/trust"
+        bundle = people(cluster, provider, tmp_path, issuer, "/adfs/oauth2")
+        result = log_in(bundle, provider, "true")
+    assert (result.returncode, "login.py:" in result.stderr) == (0, False), result
+    assert (asked[0]["resource"], asked[0]["realm"]) == ("kafka", "bank")
+
+
+def test_other_providers_get_only_the_declared_scopes(cluster, provider, tmp_path):
+    document = {"token_endpoint": "https://bank.auth.example/oauth2/token"}
+    request = oidc_discovery.login_request(
+        document, "https://idp.example/pool", "kafka", "a openid"
+    )
+    assert request == {"scope": "openid a"}
+    scopes = {"scope": "kafka", "person_scope": "email offline_access", "person_client": "shell"}
+    listener = staff(provider=provider.declared(**scopes))
+    for name, scope in (("billing", "kafka"), ("example.com", "email offline_access")):
+        settings = read_properties(issued(cluster, tmp_path, listener, name) / FILES[1])
+        assert settings["sasl.oauthbearer.scope"] == scope
+
+
+@pytest.mark.parametrize(
+    ("missing", "code", "said"),
+    [
+        ("verification_uri", 1, "device authorization response has no verification_uri"),
+        ("access_token", 1, "token response has no access_token"),
+        ("refresh_token", 0, "issued no refresh token, so this login ends at"),
+    ],
+)
+def test_what_a_provider_lacks_is_one_line(
+    cluster, provider, tmp_path, monkeypatch, missing, code, said
+):
+    def without(path, form, answer):
+        return {name: value for name, value in answer.items() if name != missing}
+
+    record(provider, monkeypatch, without)
+    result = log_in(made(cluster, provider, tmp_path, **PEOPLE), provider, "--code", "true")
+    assert (result.returncode, said in result.stderr) == (code, True), result
+    assert "Traceback" not in result.stderr
+
+
+def test_a_login_for_another_audience_is_told(cluster, provider, tmp_path):
+    provider.claims["kafka-shell"] = {"aud": "graph"}
+    result = log_in(made(cluster, provider, tmp_path, **PEOPLE), provider, "true")
+    assert "brokers may refuse this login, as its tokens have the audience graph" in result.stderr
+
+
+def test_a_port_in_use_and_an_unknown_command_are_told(cluster, provider, tmp_path):
+    bundle = made(cluster, provider, tmp_path, **PEOPLE)
+    for arguments, said in (
+        (("--port", str(provider.port), "true"), "cannot be used: Address already in use"),
+        (("/absent",), "/absent cannot be run: No such file"),
+    ):
+        result = log_in(bundle, provider, *arguments)
+        assert (result.returncode, said in result.stderr) == (1, True), result
+
+
+def test_a_scram_bundle_names_the_librdkafka_that_kafka_4_needs():
+    client = Client("billing", login=Login("SCRAM-SHA-512", Secret("example")))
+    trusted = [signing_ca.root("Root", NOW).certificate]
+    text = client_bundle.render(client, None, trusted, "/etc/billing", [], "billing")[FILES[1]]
+    assert b"with Kafka 4 brokers from 2.6.1 on" in text.splitlines()[0]

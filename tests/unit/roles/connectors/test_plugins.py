@@ -1,0 +1,124 @@
+"""Plugins are installed as their makers publish them, and compared with Kafka's classes."""
+
+import hashlib
+import io
+import re
+import struct
+import subprocess
+import tarfile
+import zipfile
+from pathlib import Path
+
+import pytest
+
+from strongbox.engine.operations import _UNPACK
+from strongbox.roles import connectors
+from strongbox.roles.connectors.host.libs import classes_in, configured_libs
+from strongbox.roles.connectors.linkage import missing_classes
+from strongbox.roles.connectors.plugins import PluginArchive
+from tests.installed import PROJECT
+from tests.unit.host_files import written
+from tests.unit.roles.connect.test_files import host, wanted
+
+MOVED, STAYS = "org/apache/kafka/common/utils/Sanitizer", "org/apache/kafka/common/Node"
+
+
+def zipped(files):
+    with zipfile.ZipFile(made := io.BytesIO(), "w") as archive:
+        for name, content in files.items():
+            archive.writestr(name, content)
+    return made.getvalue()
+
+
+def tarred(files):
+    with tarfile.open(fileobj=(made := io.BytesIO()), mode="w:gz") as archive:
+        for name, content in files.items():
+            entry = tarfile.TarInfo(name)
+            entry.size = len(content)
+            archive.addfile(entry, io.BytesIO(content))
+    return made.getvalue()
+
+
+def class_file(*classes):
+    """A constant pool with a long, a string that looks like a class, and the classes."""
+    pool = b"\5" + bytes(8) + b"\1\0\x19org/apache/kafka/common/A"
+    for number, name in enumerate(classes):
+        pool += struct.pack(">BH", 1, len(name)) + name.encode()
+        pool += struct.pack(">BH", 7, 4 + 2 * number)
+    return b"\xca\xfe\xba\xbe\0\0\0\x3d" + struct.pack(">H", 4 + 2 * len(classes)) + pool
+
+
+JAR = zipped({"a/Sink.class": class_file(MOVED, STAYS)})
+KAFKA = tarred({"kafka/libs/kafka-clients.jar": zipped({f"{STAYS}.class": b""})})
+PACKED = [
+    ("sink.jar", JAR, "plugin.jar"),
+    ("download", JAR, "plugin.jar"),
+    ("sink.zip", zipped({"sink/manifest.json": "", "sink/lib/a.jar": JAR}), "sink/lib/a.jar"),
+    ("sink.zip", zipped({"../a.jar": JAR}), "a.jar"),
+    ("flat.tar.gz", tarred({"a.jar": JAR}), "a.jar"),
+    ("dot.tar.gz", tarred({"./a.jar": JAR}), "a.jar"),
+    ("folder.tar.gz", tarred({"sink/a.jar": JAR}), "a.jar"),
+]
+IDS = [name for name, *_ in PACKED]
+
+
+def install(folder, name, content):
+    (folder / name).write_bytes(content)
+    archive = PluginArchive(name, hashlib.sha512(content).hexdigest(), holds=".")
+    script = _UNPACK.format(
+        base=folder / "host", upload=folder / "upload", fetch=f'cp {folder / name} "$work/archive"',
+        sha512=archive.sha512, unpack=archive.unpack_command, renew=":", holds=".",
+        target=folder / "host/sink",
+    )  # fmt: skip
+    return subprocess.run(["sh", "-c", script], input="", capture_output=True, text=True)
+
+
+@pytest.mark.parametrize(("name", "content", "arrives"), PACKED, ids=IDS)
+def test_its_jars_arrive(tmp_path, name, content, arrives):
+    assert install(tmp_path, name, content).stderr == ""
+    assert [*(tmp_path / "host").rglob("*.jar")] == [tmp_path / "host/sink" / arrives]
+    assert (tmp_path / "host/sink" / arrives).read_bytes() == JAR
+
+
+@pytest.mark.parametrize(
+    ("content", "said"),
+    [
+        (b"<html>", "is not an archive"),
+        (JAR[:40], "is damaged"),
+        (tarred({"sink/README": b""}), "contains no jar"),
+    ],
+    ids=["page", "cut", "empty"],
+)
+def test_what_is_no_plugin_is_not_installed(tmp_path, content, said):
+    assert said in install(tmp_path, "sink.zip", content).stderr
+    assert not [*(tmp_path / "host").iterdir()]
+
+
+@pytest.mark.parametrize("content", [content for _, content, _ in PACKED], ids=IDS)
+def test_a_class_that_kafka_lacks_is_found(tmp_path, content):
+    (tmp_path / "plugin").write_bytes(content)
+    (tmp_path / "kafka").write_bytes(KAFKA)
+    assert missing_classes(f"{tmp_path}/plugin", False, f"{tmp_path}/kafka") == [MOVED]
+
+
+def test_a_class_that_the_plugin_brings_is_not_missing(tmp_path):
+    own = zipped({f"{MOVED}.class": class_file("org/apache/kafka/common/Other")})
+    (tmp_path / "plugin").write_bytes(tarred({"a.jar": JAR, "b.jar": own, "._a.jar": b"macOS"}))
+    (tmp_path / "kafka").write_bytes(KAFKA)
+    assert missing_classes(f"{tmp_path}/plugin", False, f"{tmp_path}/kafka") == []
+
+
+def test_a_worker_tells_which_classes_its_kafka_has(tmp_path):
+    unit = tmp_path / "unit"
+    assert configured_libs(str(unit)) == ""
+    unit.write_bytes(written(wanted(host()), "kafka-connect.service").content)
+    assert configured_libs(str(unit)) == f"{host().software}/libs"
+    (tmp_path / "a.jar").write_bytes(zipped({f"{MOVED}.class": b""}))
+    assert classes_in(str(tmp_path), [MOVED, STAYS]) == [MOVED]
+
+
+def test_the_bundled_jars_are_those_that_the_library_is_built_with():
+    pom = (PROJECT / "libraries/java/pom.xml").read_text()
+    (version,) = re.findall(r"<jagged.version>(.*)</", pom)
+    jars = (Path(connectors.__file__).parent / "jars").iterdir()
+    assert {jar.stem.rpartition("-")[2] for jar in jars} == {version}

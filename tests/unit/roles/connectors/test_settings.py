@@ -1,0 +1,308 @@
+"""What connectors are declared as, and what is refused of it."""
+
+import json
+import os
+import re
+from dataclasses import replace
+from pathlib import Path
+
+import pytest
+
+from strongbox.engine.settings import SettingsError
+from strongbox.roles.connectors import mirrors
+from strongbox.roles.connectors.files import Workers, rights
+from strongbox.roles.connectors.host import secret_files
+from strongbox.roles.connectors.host.rest import kept_secrets
+from strongbox.roles.connectors.settings import OF_CLIENTS, ConnectorsSettings
+from strongbox.wiring.connectors import places
+from tests.unit.roles.access.test_settings import cluster
+from tests.unit.tls_support import canary
+
+SHOP = {
+    "class": "io.debezium.connector.postgresql.PostgresConnector",
+    "produces": ["shop.*"],
+    "settings": {"database.hostname": "db1", "topic.prefix": "shop", "snapshot.fetch.size": 100},
+}
+MIRRORS = {"a": {"bundle": "a", "topics": ["orders"]}}
+WORKERS = Workers(
+    "workers-payments",
+    "/srv/secrets",
+    lambda name: (f"/srv/tls/connector-{name}.pem", f"/srv/tls/connector-{name}-trust.pem"),
+)
+
+
+def load(**settings):
+    return ConnectorsSettings.load(settings)
+
+
+def declared(**more):
+    return load(connectors={"shop-db": SHOP | more}).connectors["shop-db"]
+
+
+@pytest.mark.parametrize(
+    ("more", "said"),
+    [
+        ({"class": "Postgres connector"}, "is not a Java class name"),
+        (
+            {"class": "org.apache.kafka.connect.file.FileStreamSinkConnector"},
+            "all of a worker's files",
+        ),
+        ({"produces": []}, "name the topics"),
+        ({"tasks": 0}, "greater than or equal to 1"),
+        ({"plugin": "debezium"}, "connect_plugins has no 'debezium'"),
+        ({"secrets": {"database.password": {}}}, "needs exactly one of 'file' and 'command'"),
+        (
+            {"secrets": {"database.password": {"file": "a", "command": "b"}}},
+            "one of 'file' and 'command'",
+        ),
+        ({"secrets": {"a b": {"file": "a"}}}, "is not a valid connector property name"),
+        ({"secrets": {"topic.prefix": {"file": "a"}}}, "in both 'secrets' and 'settings'"),
+        ({"settings": {"name": "other"}}, "its key in connectors"),
+        ({"settings": {"tasks.max": 3}}, "set 'tasks'"),
+        ({"settings": {"connector.class": "a.B"}}, "set 'class'"),
+        ({"settings": {"database.password": "x"}}, "name its file or command in 'secrets'"),
+        ({"settings": {"offsets.storage.topic": "a"}}, "its own offsets topic"),
+        ({"settings": {"errors.log.include.messages": True}}, "writes messages to the log"),
+        ({"settings": {"source.cluster.sasl.jaas.config": "a"}}, "run any code"),
+        (
+            {"settings": {"producer.override.ssl.keystore.location": "/a"}},
+            "only these client properties",
+        ),
+        ({"settings": {"topic": "${dir:/etc:shadow}"}}, "has a config provider reference"),
+        ({"encrypted": True, "settings": {"value.converter": "a.B"}}, "together with 'encrypted'"),
+        ({"secrets": {"source.cluster.sasl.jaas.config": {"file": "a"}}}, "run any code"),
+        ({"secrets": {"connector.class": {"file": "a"}}}, "set 'class'"),
+        ({"secrets": {"errors.log.include.messages": {"file": "a"}}}, "writes messages to the log"),
+        ({"secrets": {"admin.override.ssl.keystore.location": {"file": "a"}}}, "only these client"),
+        ({"encrypted": True, "secrets": {"value.converter": {"file": "a"}}}, "together with"),
+        ({"setings": {}}, "did you mean 'settings'?"),
+    ],
+)
+def test_what_no_connector_can_have(more, said):
+    with pytest.raises(SettingsError) as refused:
+        declared(**more)
+    assert said in str(refused.value)
+
+
+@pytest.mark.parametrize(
+    ("settings", "said"),
+    [
+        ({"connectors": {"connect": SHOP}}, "reserved for the workers"),
+        ({"connectors": {"a b": SHOP}}, "cannot be a client's name"),
+        ({"connectors": {"a-trust": SHOP}}, "reserved for truststores"),
+        (
+            {"connectors": {"mirror-a": SHOP}, "connect_mirrors": MIRRORS},
+            "mirror-a is also the name of a mirror's connector",
+        ),
+        ({"connectors": {"a": {"produces": ["b"]}}}, "has no 'class'"),
+        (
+            {"connect_plugins": {"A": {"archive": "a.tgz"}}},
+            "is not a valid plugin name: use 1 to 40 of a-z",
+        ),
+        ({"connect_plugins": {"a": {"archive": "http://a.test/a.tgz"}}}, "https://HOST/"),
+        ({"connectors_complet": True}, "did you mean 'connectors_complete'?"),
+    ],
+)
+def test_what_is_refused_of_all_connectors(settings, said):
+    with pytest.raises(SettingsError) as refused:
+        load(**settings)
+    assert said in str(refused.value)
+
+
+def test_a_source_has_its_own_place_certificate_and_secrets(tmp_path):
+    secret = canary()
+    (tmp_path / "password").write_text(f"{secret}\n")
+    (tmp_path / "password").chmod(0o600)
+    item = declared(
+        tasks=2,
+        secrets={"database.password": {"file": str(tmp_path / "password")}},
+        may=["Describe cluster"],
+    )
+    found = WORKERS.config("shop-db", item, 3, {})
+    assert found["database.password"] == "${dir:/srv/secrets/shop-db/3:database.password}"
+    assert found["snapshot.fetch.size"] == "100"
+    assert found["offsets.storage.topic"] == "workers-payments-offsets-shop-db"
+    assert found["producer.override.ssl.keystore.location"] == "/srv/tls/connector-shop-db.pem"
+    assert rights("shop-db", item, WORKERS.group) == [
+        "Write, Describe transactional-id workers-payments-shop-db-0",
+        "Write, Describe transactional-id workers-payments-shop-db-1",
+        "Read, Write, Create, Describe, DescribeConfigs topic workers-payments-offsets-shop-db",
+        "Describe cluster",
+    ]
+    assert item.read_secrets("shop-db")["database.password"].reveal() == secret
+
+
+def test_a_sink_reads_what_it_consumes():
+    item = declared(produces=[], consumes=["orders", "bills"])
+    assert WORKERS.config("copy", item, 0, {})["topics"] == "orders,bills"
+    assert rights("copy", item, WORKERS.group) == ["Read group connect-copy"]
+    some = declared(produces=["failed"], consumes=["shop.*", "bills"])
+    assert WORKERS.config("copy", some, 0, {})["topics.regex"] == r"shop\..*|bills"
+    own = declared(consumes=["orders"], settings={"topics.regex": "ord.*"})
+    assert "topics" not in WORKERS.config("copy", own, 0, {})
+
+
+def test_an_encrypted_connector_has_its_keys_in_files():
+    file = "value.converter.strongbox.age.identity.file"
+    item = declared(encrypted=True, secrets={file: {"file": "reader.age", "as_file": True}})
+    found = WORKERS.config("shop-db", item, 2, {"strongbox.domain": "production"})
+    told = {key: value for key, value in found.items() if key.startswith("value.converter")}
+    assert told == {
+        "value.converter": "strongbox.messages.EncryptingConverter",
+        "value.converter.strongbox.converter": "org.apache.kafka.connect.json.JsonConverter",
+        "value.converter.strongbox.domain": "production",
+        file: f"/srv/secrets/shop-db/2/{file}",
+    }
+
+
+def test_workers_refuse_the_same_of_clients():
+    java = (Path(__file__).parents[4] / "strongbox/java/connect/OwnIdentity.java").read_text()
+    (said,) = re.findall(r"HARMLESS = Set\.of\(([^)]*)\)", java)
+    assert tuple(re.findall(r'"([^"]+)"', said)) == OF_CLIENTS
+
+
+def test_a_mirror_is_two_connectors(tmp_path):
+    mirror = {"bundle": str(tmp_path), "topics": ["orders", "shop.*"]}
+    settings = load(connect_mirrors={"payments": mirror})
+    found = mirrors.connectors(settings)
+    assert [*found] == ["mirror-payments", "mirror-payments-groups"]
+    copies = WORKERS.config("mirror-payments", found["mirror-payments"], 1, {})
+    assert copies["topics"] == "orders,shop[.].*"
+    assert copies["source.consumer.isolation.level"] == "read_committed"
+    assert copies["value.converter"].endswith(".ByteArrayConverter")
+    place = "/srv/secrets/mirror-payments/1/source.cluster.ssl.keystore.location"
+    assert copies["source.cluster.ssl.keystore.location"] == place
+
+    with pytest.raises(SettingsError, match="is not a client bundle"):
+        mirrors.source(settings.mirrors["payments"])
+    (tmp_path / "truststore.pem").write_text("trusted")
+    (tmp_path / "client.properties").write_text("security.protocol=SASL_SSL\n")
+    with pytest.raises(SettingsError, match="not an mTLS client bundle"):
+        mirrors.source(settings.mirrors["payments"])
+    told = "# A comment\nbootstrap.servers=b1:9092,b2:9092\nsecurity.protocol=SSL\n"
+    (tmp_path / "client.properties").write_text(told)
+    connects = mirrors.source(settings.mirrors["payments"])
+    assert connects["source.cluster.bootstrap.servers"] == "b1:9092,b2:9092"
+    assert connects["source.cluster.ssl.truststore.certificates"] == "trusted"
+
+
+def test_a_mirror_names_topics(tmp_path):
+    with pytest.raises(SettingsError, match="is not a topic name"):
+        load(connect_mirrors={"payments": {"bundle": "a", "topics": ["a|b"]}})
+
+
+def test_a_connector_is_allowed_what_it_needs():
+    source = {"class": "a.Source", "produces": ["shop.*"]}
+    found = cluster(connectors={"shop-db": source}).access.rights["shop-db"].rights("shop-db")
+    assert {(item.kind, item.name, item.pattern) for item in found} == {
+        ("TOPIC", "shop.", "PREFIXED"),
+        ("TOPIC", "workers-a-offsets-shop-db", "LITERAL"),
+        ("TRANSACTIONAL_ID", "workers-a-shop-db-0", "LITERAL"),
+    }
+    with pytest.raises(SettingsError, match="connectors: shop-db: 'a b' is not a valid topic name"):
+        cluster(connectors={"shop-db": source | {"produces": ["a b"]}})
+
+
+PLACE = '{"offsets": [{"partition": {"server": "shop"}, "offset": {"lsn": 9}}]}'
+
+
+@pytest.mark.parametrize(
+    ("files", "said"),
+    [
+        ({}, "contains no file named CONNECTOR.json"),
+        ({"bills": PLACE}, "bills is not a declared connector"),
+        ({"shop": "{}"}, "no valid offsets: stop the connector on the old workers, and save their"),
+        ({"shop": '{"offsets": []}'}, "contains no valid offsets"),
+        ({"shop": "<html>"}, "contains no valid offsets"),
+        ({"shop": PLACE.replace('{"lsn": 9}', "null")}, "contains no valid offsets"),
+    ],
+)
+def test_a_place_that_is_none_is_refused(tmp_path, files, said):
+    for name, text in files.items():
+        (tmp_path / f"{name}.json").write_text(text)
+    with pytest.raises(SettingsError, match=re.escape(said)):
+        places(str(tmp_path), ["shop"])
+
+
+def test_places_are_read_as_windows_saves_them(tmp_path):
+    (tmp_path / "shop.json").write_bytes(b"\xef\xbb\xbf" + PLACE.replace(", ", ",\r\n").encode())
+    (place,) = places(str(tmp_path), ["shop"])["shop"]["offsets"]
+    assert place["offset"] == {"lsn": 9}
+    assert places("", ["shop"]) == {}
+
+
+def test_a_file_of_offsets_that_would_not_be_used_is_named(tmp_path):
+    for name in ("shop.json", ".gitkeep", "stock.json.txt"):
+        (tmp_path / name).write_text(PLACE)
+    with pytest.raises(SettingsError, match=r"stock\.json\.txt is not named CONNECTOR\.json"):
+        places(str(tmp_path), ["shop", "stock"])
+
+
+@pytest.mark.parametrize(
+    ("content", "arrives"),
+    [
+        (b"\x30\x81\x87\x02\x01\x00\r\n\xff \n", None),
+        (b"\xff\xfe\x90\x91\x92\x93", None),  # no byte-order mark
+        (b"-----BEGIN KEY-----\r\nabcd\r\n-----END KEY-----\r\n", None),
+        (b"a password\n", b"a password"),
+        ("one\r\ntwo\r\n".encode("utf-16"), b"one\ntwo"),
+    ],
+)
+@pytest.mark.skipif(os.geteuid() != 0, reason="files on hosts belong to root")
+def test_a_secret_file_arrives_unchanged(tmp_path, content, arrives):
+    file = tmp_path / "client.pk8"
+    file.touch(0o600)
+    file.write_bytes(content)
+    for number, source in enumerate(({"file": str(file)}, {"command": ["cat", str(file)]})):
+        item = declared(secrets={"database.sslkey": source | {"as_file": True}})
+        read = {key: it.reveal() for key, it in item.read_secrets("shop-db").items()}
+        sent = json.loads(json.dumps({"shop-db": read}).encode())
+        secret_files.write(tmp_path, 0, {"shop-db": number}, sent)
+        assert (tmp_path / f"shop-db/{number}/database.sslkey").read_bytes() == (arrives or content)
+        assert number in secret_files.look(tmp_path, sent)["shop-db"]["same"]
+        assert read["database.sslkey"] in kept_secrets(str(tmp_path))
+
+
+MYSQL = {"topic.prefix": "stock", "schema.history.internal.kafka.topic": "history.stock"}
+WRITE = "Write, Describe, Create topic"
+
+
+@pytest.mark.parametrize(
+    ("more", "implied"),
+    [
+        ({}, []),
+        ({"consumes": ["a"], "settings": {"errors.deadletterqueue.topic.name": "a-dlq"}},
+         [f"{WRITE} a-dlq"]),
+        ({"consumes": ["a"], "settings": {"errors.deadletterqueue.topic.name": "*"}}, []),
+        ({"settings": {"topic.prefix": "shop", "heartbeat.interval.ms": 0}}, []),
+        ({"settings": {"topic.prefix": "shop", "heartbeat.interval.ms": 1000,
+                       "provide.transaction.metadata": True}},
+         [f"{WRITE} __debezium-heartbeat.shop", f"{WRITE} shop.transaction"]),
+        ({"settings": MYSQL},
+         ["Read, Write, Create, Describe, DescribeConfigs topic history.stock",
+          "Read group stock-schemahistory", f"{WRITE} stock"]),
+        ({"settings": {"signal.kafka.topic": "signals"}},
+         ["Read, Describe topic signals", "Read group kafka-signal"]),
+    ],
+)  # fmt: skip
+def test_a_connector_gets_the_acls_that_its_properties_imply(more, implied):
+    own = 1 if "consumes" in more else 2
+    assert rights("shop-db", declared(**more), WORKERS.group)[own:] == implied
+
+
+def test_a_connectors_own_clients_get_its_certificate():
+    at = replace(WORKERS, brokers=["kafka1:9094"], broker_names=["10.0.0.1"])
+    history = "schema.history.internal"
+
+    def config(**more):
+        settings = MYSQL | {f"{history}.{key}": value for key, value in more.items()}
+        return at.config("stock-db", declared(settings=settings), 0, {})
+
+    for found in (config(), config(**{"kafka.bootstrap.servers": "10.0.0.1:9094"})):
+        for client in ("producer", "consumer"):
+            assert found[f"{history}.{client}.security.protocol"] == "SSL"
+            own = found[f"{history}.{client}.ssl.keystore.location"]
+            assert own == "/srv/tls/connector-stock-db.pem"
+    assert config()[f"{history}.kafka.bootstrap.servers"] == "kafka1:9094"
+    for left in ({"kafka.bootstrap.servers": "other:9092"}, {"producer.security.protocol": "SSL"}):
+        assert f"{history}.producer.ssl.keystore.location" not in config(**left)

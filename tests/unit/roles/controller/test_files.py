@@ -1,0 +1,225 @@
+"""What lies on a controller, and what a broker is told of it."""
+
+import re
+import subprocess
+from dataclasses import replace
+
+import pytest
+
+from strongbox.engine.plan import ManagedFile
+from strongbox.engine.settings import CommonSettings
+from strongbox.inventory.cluster import Declared, load
+from strongbox.roles.controller.files import STORE, ControllerHost, Layout, wanted
+from strongbox.roles.controller.settings import ControllerSettings, problems
+from strongbox.roles.kafka.files import properties as broker_properties
+from strongbox.roles.kafka.files import wanted as of_broker
+from strongbox.roles.kafka.releases import KAFKA_4
+from strongbox.roles.tls.pki import profiles
+from strongbox.roles.tls.pki.keystores import StoreType, paths
+from strongbox.services.java_service import UnitGuard
+from strongbox.services.kafka_node import Ensemble, Quorum
+from strongbox.wiring.controller import _of_brokers
+from tests.unit.host_files import LOG, written
+from tests.unit.host_files import properties as parsed
+from tests.unit.roles.kafka.test_files import PEM, PKCS12, shown
+from tests.unit.roles.kafka.test_files import host as broker
+
+COMMON = CommonSettings(cluster="payments", hostname="c1.example.test", addresses=("10.0.0.1",))
+SERVERS = [f"c{number}.example.test:9096" for number in (1, 2, 3)]
+
+
+def store(kind=StoreType.PEM):
+    return paths(f"{Layout(COMMON.base_dir).tls}/{STORE}", kind)
+
+
+def settings(**of):
+    return ControllerSettings.load({"controller_id": 1001, "kafka_archive": "kafka.tgz", **of})
+
+
+def host(kind=StoreType.PEM, **of):
+    return ControllerHost(
+        settings=settings(**of),
+        common=COMMON,
+        software="/opt/strongbox/dist/0123456789abcdef",
+        log=replace(LOG, unit="kafka-controller"),
+        quorum=Quorum(SERVERS, store(kind), 1001, SERVERS[0]),
+        declared=[1001, 1002, 1003],
+        super_users=["User:broker@cluster", "User:admin@operators"],
+        of_cluster={"min.insync.replicas": "2"},
+    )
+
+
+def text(of, name):
+    return written(wanted(of), name).content
+
+
+def of_both(kind):
+    return PEM if kind is StoreType.PEM else PKCS12
+
+
+def in_kraft(kind=StoreType.PEM):
+    internal = paths("/srv/strongbox/kafka/tls/internal", kind)
+    stores = replace(PEM, internal=internal)
+    return replace(broker(stores), ensemble=None, quorum=Quorum(SERVERS, internal, 1))
+
+
+def test_there_is_one_port_and_it_asks_for_certificates():
+    config = parsed(text(host(), "controller.properties"))
+    assert config["listeners"] == "CONTROLLER://:9096"
+    assert config["listener.security.protocol.map"] == "CONTROLLER:SSL"
+    prefix = "listener.name.controller.ssl."
+    assert config[f"{prefix}client.auth"] == "required"
+    assert config[f"{prefix}enabled.protocols"] == config[f"{prefix}protocol"] == "TLSv1.3"
+    assert config[f"{prefix}endpoint.identification.algorithm"] == "https"
+    assert config["allow.everyone.if.no.acl.found"] == "false"
+
+
+def test_a_certificate_gives_the_rights_of_its_unit_and_no_others():
+    config = parsed(text(host(), "controller.properties"))
+    rules = config["listener.name.controller.ssl.principal.mapping.rules"].split(",RULE:")
+
+    def who(spec):
+        name = spec.subject.rfc4514_string()
+        for rule in rules:
+            pattern, principal, _ = rule.removeprefix("RULE:").split("/")
+            if found := re.fullmatch(pattern, name):
+                return principal.replace("$1", found[1] if found.groups() else "")
+        return ""
+
+    assert who(profiles.controller("payments", "c1.example.test")) == "controller@cluster"
+    assert who(profiles.broker_internal("payments", "kafka1.example.test")) == "broker@cluster"
+    assert who(profiles.operator("payments", "admin")) == "admin@operators"
+    assert who(profiles.client("payments", "billing")) == ""
+    assert who(profiles.controller("other", "c1.example.test")) == ""
+
+
+@pytest.mark.parametrize("kind", StoreType)
+def test_brokers_and_controllers_are_told_the_same(kind):
+    own, other = (
+        parsed(text(host(kind), "controller.properties")),
+        parsed(broker_properties(in_kraft(kind))),
+    )
+    for key in ("controller.quorum.bootstrap.servers", "super.users", "authorizer.class.name"):
+        assert own[key] == other[key]
+    assert own["controller.quorum.bootstrap.servers"] == ",".join(SERVERS)
+    assert own["super.users"].startswith("User:controller@cluster;User:broker@cluster;")
+    assert (other["process.roles"], other["node.id"]) == ("broker", "1")
+    # A broker that listened there would not start.
+    assert "CONTROLLER" not in other["listeners"]
+    assert "CONTROLLER:SSL" in other["listener.security.protocol.map"].split(",")
+    # Whoever reads the stores finds their passwords by itself.
+    assert not [key for key in (*own, *other) if key.endswith("password") or "providers" in key]
+
+
+def test_nothing_on_such_a_broker_speaks_of_zookeeper():
+    broker = replace(in_kraft(), release=KAFKA_4)
+    files = [item for item in of_broker(broker) if isinstance(item, ManagedFile)]
+    # kafka-cli knows the options of both releases.
+    named = re.compile(b"(?<!--)zookeeper", re.IGNORECASE)
+    assert [item.path for item in files if named.search(item.content)] == []
+
+
+@pytest.mark.parametrize("kind", StoreType)
+def test_a_broker_that_is_to_leave_zookeeper_knows_controllers_too(kind):
+    before = broker(of_both(kind))
+    quorum = Quorum(SERVERS, before.stores.internal, 1)
+    config, former = (
+        parsed(broker_properties(item)) for item in (replace(before, quorum=quorum), before)
+    )
+    assert config["zookeeper.metadata.migration.enable"] == "true"
+    assert config["controller.quorum.bootstrap.servers"] == ",".join(SERVERS)
+    assert "User:controller@cluster" in config["super.users"].split(";")
+    # They tell it what to do, on the port for brokers.
+    rules = "listener.name.internal.ssl.principal.mapping.rules"
+    assert "OU=controllers" in config[rules] and "OU=controllers" not in former[rules]
+    # With these it would have left already.
+    assert config.keys().isdisjoint({"process.roles", "node.id"})
+    changed = {"super.users", "listener.security.protocol.map", rules}
+    assert {key: config[key] for key in former.keys() - changed} == {
+        key: former[key] for key in former.keys() - changed
+    }
+
+
+@pytest.mark.parametrize("kind", StoreType)
+def test_a_controller_writes_to_zookeeper_until_the_last_step(kind):
+    client = shown(of_both(kind))
+    last = replace(host(kind), quorum=replace(host(kind).quorum, votes=False))
+    before = replace(last, ensemble=Ensemble(["zk2:2182", "zk1:2182"], "/kafka", client))
+    config = parsed(text(before, "controller.properties"))
+    assert config["zookeeper.connect"] == "zk1:2182,zk2:2182/kafka"
+    assert config["zookeeper.metadata.migration.enable"] == "true"
+    assert config["inter.broker.listener.name"] == "INTERNAL"
+    assert config["listeners"] == "CONTROLLER://:9096"
+    # Kafka 3.9 has no such setting.
+    assert "controller.quorum.auto.join.enable" not in config
+    unit = text(before, "kafka-controller.service").decode()
+    assert ("ssl.keyStore.passwordPath" in unit) == (kind is StoreType.PKCS12)
+    assert "zookeeper" not in text(last, "controller.properties").decode()
+
+
+def test_only_the_first_controller_begins_a_cluster():
+    first = host().quorum.format_command(host(), host().properties, alone=True)
+    assert "--standalone" in first and "random-uuid" in first
+    later = host().quorum.format_command(host(), host().properties)
+    assert "--no-initial-controllers" in later and "random-uuid" not in later
+    assert "--ignore-formatted" in first and "--ignore-formatted" in later
+
+
+def test_controllers_are_told_what_they_decide_by():
+    theirs = {
+        "delete.topic.enable": "false",
+        "create.topic.policy.class.name": "a.Policy",
+        "alter.config.policy.class.name": "a.Policy",
+        "broker.session.timeout.ms": "18000",
+        "auto.leader.rebalance.enable": "false",
+        "leader.imbalance.check.interval.seconds": "60",
+        "num.partitions": "6",
+        "group.consumer.min.session.timeout.ms": "10000",
+        "log.retention.hours": "72",
+        "log.cleaner.max.compaction.lag.ms": "1000",
+    }
+    own = {
+        "num.io.threads": "9",
+        "log.cleaner.threads": "2",
+        "log.retention.check.interval.ms": "9",
+    }
+    shared = {"common_cluster": "a", "volumes_unencrypted": True, "kafka_archive": "a"}
+    shared["kafka_config"] = theirs | own
+    cluster = load({
+        "c1": Declared(["controllers"], {"controller_id": 1001, "common_hostname": "c1", **shared}),
+        **{
+            f"kafka{id_}": Declared(
+                ["brokers"],
+                shared | {"kafka_broker_id": id_, "common_hostname": f"kafka{id_}"},
+            )
+            for id_ in (1, 2, 3)
+        },
+    })  # fmt: skip
+    told = parsed(text(replace(host(), **_of_brokers(cluster)), "controller.properties"))
+    assert theirs.items() <= told.items()
+    assert not own.keys() & told.keys()
+
+
+def test_no_folder_is_formatted_while_its_volume_is_missing(tmp_path):
+    of = replace(host(), guard=UnitGuard(("/", str(tmp_path))))
+    command = of.quorum.format_command(of, of.properties)
+    said = subprocess.run(["sh", "-c", command], capture_output=True, text=True, check=False)
+    assert said.returncode == 1
+    assert said.stderr.endswith("or deploys/site.py when it is new\n")
+
+
+def test_a_number_of_controllers_that_cannot_be_is_refused():
+    def of(*ids, **more):
+        return {f"c{at}": settings(controller_id=id_, **more) for at, id_ in enumerate(ids)}
+
+    assert problems(of(1, 2, 3)) == problems(of(1)) == []
+    (even,) = problems(of(1, 2))
+    assert even.startswith("there is an even number of controllers (2)")
+    assert even.endswith("cannot shrink below three")
+    assert problems(of(1, 2, 2)) == ["controller_id: c1 and c2 both have 2"]
+    moved = (
+        of(1, 2, 3)
+        | {"c9": settings(controller_id=9, controller_port=1)}
+        | {"c8": settings(controller_id=8)}
+    )
+    assert problems(moved)[0].startswith("controller_port differs between c0 and c9")

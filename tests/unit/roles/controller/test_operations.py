@@ -1,0 +1,284 @@
+"""What is done with controllers: on recorded hosts, with pyinfra's own state."""
+
+import shlex
+from dataclasses import replace
+from importlib import import_module
+from unittest.mock import MagicMock
+
+import pytest
+from pyinfra import state
+from pyinfra.api.exceptions import OperationError
+
+from strongbox.engine.fact_cache import forget
+from strongbox.protocol.kafka_api import Replica, SeenQuorum
+from strongbox.roles.controller import deploy, operations
+from strongbox.roles.controller.files import started_with
+from strongbox.roles.controller.host.controller import SeenController
+from strongbox.roles.controller.operations import CONTROLLER
+from strongbox.services import lifecycle
+from strongbox.services.lifecycle import Lifecycle, restart, start
+from tests.answers import answer
+from tests.unit.roles.controller.test_files import COMMON, host
+from tests.unit.roles.kafka.test_operations import NAMES, Run
+
+STORES = "f" * 64
+CONTROLLERS = {
+    name: replace(
+        host(controller_id=1000 + number),
+        common=COMMON.model_copy(update={"hostname": f"c{number}.example.test"}),
+    )
+    for number, name in enumerate(NAMES, 1)
+}
+WELL = SeenQuorum(1003, [Replica(node, "a", 1000) for node in (1001, 1002, 1003)], [])
+
+
+def said(name, quorum=WELL, running=True, data=True, askable=True, **other):
+    """What a host tells.
+
+    :param other: what its controller was started with.
+    """
+    return SeenController(
+        running=running, enabled=data, stores=STORES, has_data=data, askable=askable,
+        started_with={**started_with(CONTROLLERS[name]), "stores": STORES, **other},
+        quorum=quorum if running else None,
+    )  # fmt: skip
+
+
+def of(seen):
+    """What the hosts answer, also to who asks for the controllers alone."""
+    return {
+        name: {
+            "controller.controller": answer(item),
+            "controller.active_quorum": answer(item.quorum),
+        }
+        for name, item in seen.items()
+    }
+
+
+@pytest.fixture(autouse=True)
+def impatient(monkeypatch):
+    monkeypatch.setattr(lifecycle, "SETTLES_S", 0.0)
+
+
+def started(name, texts, after_others=False):
+    with Run(of(texts)) as run:
+        return run.commands(
+            name, start, service=CONTROLLER, hosts=CONTROLLERS, after_others=after_others
+        )
+
+
+def test_one_controller_begins_a_cluster_and_the_others_join_it():
+    none = {name: said(name, None, running=False, data=False) for name in NAMES}
+    format_, begin, _wait = started(NAMES[0], none)
+    assert "--standalone" in format_ and "systemctl start kafka-controller" in begin
+    with pytest.raises(
+        OperationError, match=r"kafka2: not started, as the first controller, .* has no"
+    ):
+        started(NAMES[1], none)
+    alone = SeenQuorum(1001, [Replica(1001, "a", 1000)], [])
+    one = none | {NAMES[0]: said(NAMES[0], alone)}
+    format_, *_ = started(NAMES[1], one, after_others=True)
+    assert "--no-initial-controllers" in format_
+
+
+def test_controllers_on_rebuilt_machines_do_not_begin_while_brokers_have_data():
+    seen = {name: said(name, None, running=False, data=name == NAMES[0]) for name in NAMES}
+    with Run(of(seen)) as run, run.on(NAMES[0]):
+        forget()
+        with pytest.raises(OperationError, match="a majority of the controllers has lost its data"):
+            deploy.start_down(CONTROLLERS, lambda: True, lambda _: False)
+
+
+def test_controllers_come_to_one_that_cannot_be_asked_yet(monkeypatch):
+    seen = {name: said(name, None, running=False, data=False) for name in NAMES}
+    seen[NAMES[0]] = said(NAMES[0], None, askable=False)
+    begun = []
+    monkeypatch.setattr(Lifecycle, "start_down", lambda *_, **more: begun.append(more))
+    monkeypatch.setitem(state.__dict__, "_strongbox_shared", {})
+    with Run(of(seen)) as run, run.on(NAMES[0]):
+        forget()
+        deploy.start_down(CONTROLLERS, lambda: True, lambda _: False)
+    assert begun
+
+
+def test_one_with_data_is_never_formatted():
+    down = {name: said(name, None, running=False) for name in NAMES}
+    assert not [command for command in started(NAMES[0], down) if "StorageTool" in command]
+
+
+def test_an_empty_one_waits_for_a_majority():
+    lagging = replace(WELL, voters=[*WELL.voters[:2], Replica(1003, "a", 9000)])
+    seen = {name: said(name, lagging) for name in NAMES}
+    seen[NAMES[0]] = said(NAMES[0], None, running=False, data=False)
+    with pytest.raises(OperationError, match="too few caught-up voters"):
+        started(NAMES[0], seen, after_others=True)
+
+
+def test_a_restart_that_the_others_would_not_survive_is_refused():
+    nobody = {name: said(name, None, config="0" * 64) for name in NAMES}
+    with Run(of(nobody)) as run, pytest.raises(OperationError, match="no active controller"):
+        run.commands(NAMES[0], restart, service=CONTROLLER, hosts=CONTROLLERS)
+
+
+@pytest.mark.parametrize(("kept", "sent"), [(2, False), (None, False), (1, True)])
+def test_what_controllers_keep_for_all_brokers_follows_the_declaration(kept, sent):
+    with Run(of({name: said(name, replace(WELL, min_isr=kept)) for name in NAMES})) as run:
+        commands = run.commands(NAMES[0], operations.set_min_isr, controllers=CONTROLLERS)
+    assert [command.endswith(" 2") for command in commands] == [True] * sent
+
+
+OLDER = replace(WELL, level=19, newest=33, gone=[7, 1002])
+
+
+@pytest.mark.parametrize(
+    ("known", "sent", "warned"),
+    [
+        (WELL, [], False),
+        (OLDER, [], True),
+        (replace(OLDER, level=33), ["forget [7]"], False),
+        (replace(OLDER, level=33, gone=[1002]), [], False),  # it is declared, and has lost its disk
+    ],
+)
+def test_an_upgrade_ends_when_the_operator_says_so(known, sent, warned, caplog):
+    with Run(of({name: said(name, known) for name in NAMES})) as run:
+        commands = run.commands(NAMES[0], operations.completed, controllers=CONTROLLERS)
+    assert [command.rpartition(" 'forget")[2] for command in commands] == [
+        step.removeprefix("forget") + "'" for step in sent
+    ]
+    upgrade = "sudo kafka-cli features upgrade --release-version 4.4"
+    assert (upgrade in caplog.text) is ("`strongbox help adopt`" in caplog.text) is warned
+
+
+@pytest.mark.parametrize(("level", "sent"), [(33, ["forget [9]"]), (19, [])])
+def test_controllers_are_forgotten_from_which_these_took_over(level, sent, caplog):
+    """Kafka does not tell of them. A later upgrade is told beside that."""
+    known, node = replace(WELL, level=level, newest=34), CONTROLLERS[NAMES[0]]
+    after = CONTROLLERS | {NAMES[0]: replace(node, settings=node.settings.after({9, 1002}))}
+    with Run(of({name: said(name, known) for name in NAMES})) as run:
+        commands = run.commands(NAMES[0], operations.completed, controllers=after)
+    assert [shlex.split(command)[-1] for command in commands] == sent
+    assert "features upgrade" in caplog.text
+
+
+@pytest.mark.parametrize(
+    ("of_ours", "steps"), [(False, ["upgraded [9]", "[9]"]), (True, ["[1001, 1002, 1003]"])]
+)
+def test_old_controllers_are_upgraded_before_they_lose_their_votes(of_ours, steps):
+    """There is no way back from that, and none is needed for ours."""
+    with_old = replace(WELL, voters=[*WELL.voters, Replica(9, "a", 1000)])
+    quorum = CONTROLLERS[NAMES[0]].quorum
+    with Run(of({NAMES[0]: said(NAMES[0], with_old)})) as run:
+        commands = run.commands(
+            NAMES[0], operations.votes_taken,
+            quorum=quorum, ours=[1001, 1002, 1003], old=[9], of_ours=of_ours,
+        )  # fmt: skip
+    assert [shlex.split(command)[-1] for command in commands] == steps
+
+
+def test_brokers_are_in_sync_before_more_copies_are_asked_for(monkeypatch):
+    steps, site = MagicMock(), import_module("strongbox.deploys.site")
+    for name in vars(site).keys() - {"site"}:
+        if not name.startswith("__"):
+            monkeypatch.setattr(site, name, getattr(steps, name))
+    site.site()
+    order = [name for name, *_ in steps.mock_calls]
+    assert order.index("kafka.roll") < order.index("controller.settle_min_isr")
+
+
+def test_another_id_or_port_than_the_hosts_is_refused():
+    other = replace(said(NAMES[0]), node_id=7, port=9097)
+    with Run(of({NAMES[0]: other})) as run, run.on(NAMES[0]):
+        seen = CONTROLLER.observe(NAMES[0], CONTROLLERS)
+        first, second = deploy._changes_refused({NAMES[0]: seen}, CONTROLLERS)
+    assert "controller_id is 1001, but its data folder belongs to controller 7" in first
+    assert "controller_port cannot change from 9097 to 9096" in second
+
+
+@pytest.mark.parametrize(("node", "lost"), [(1002, False), (7, True)])
+def test_a_node_that_has_lost_the_controllers_is_told(node, lost):
+    asked = replace(CONTROLLERS[NAMES[1]].quorum, node=node)
+    with Run(of({NAMES[1]: said(NAMES[1])})):
+        found = operations.deviations(NAMES[1], "kafka-controller", asked)
+    assert bool(found) == lost
+
+
+def test_a_node_that_is_late_for_a_moment_has_lost_nobody(monkeypatch):
+    late = replace(WELL, voters=[WELL.voters[0], Replica(1002, "a", -1), WELL.voters[2]])
+    told = [None, late, WELL]
+    monkeypatch.setattr(operations, "told", lambda *_: told.pop(0))
+    monkeypatch.setattr(lifecycle, "SETTLES_S", 60.0)
+    monkeypatch.setattr(lifecycle.gevent, "sleep", lambda _: None)
+    quorum = replace(CONTROLLERS[NAMES[1]].quorum, node=1002)
+    assert operations.deviations(NAMES[1], "kafka-controller", quorum) == []
+
+
+def test_whether_a_node_has_lost_the_controllers_is_unknown_without_them():
+    silent = of({NAMES[1]: said(NAMES[1], None)})
+    with Run(silent), pytest.raises(OperationError, match="no active controller"):
+        operations.deviations(NAMES[1], "kafka-controller", CONTROLLERS[NAMES[1]].quorum)
+
+
+def test_the_active_one_restarts_last_whichever_it_is_by_then(monkeypatch):
+    monkeypatch.setitem(state.__dict__, "_strongbox_shared", {})
+    turns, active = [], NAMES[0]
+    for _ in NAMES:
+        leader = CONTROLLERS[active].settings.id
+        texts = {name: said(name, replace(WELL, leader=leader)) for name in NAMES}
+        with Run(of(texts)) as run, run.on(NAMES[0]):
+            forget()
+            turns.append(CONTROLLER.next(CONTROLLERS, NAMES, len(turns)))
+        # While the first restarts, another one becomes active that is yet to restart.
+        active = next(name for name in reversed(NAMES) if name != turns[0])
+    assert turns[1:] == [NAMES[0], active]
+
+
+def test_one_that_does_not_answer_has_its_turn_as_such(monkeypatch):
+    told = []
+    monkeypatch.setattr(lifecycle, "next_turn", lambda of: told.extend(of) or NAMES[:1])
+    monkeypatch.setitem(state.__dict__, "_strongbox_shared", {})
+    texts = {name: said(name, replace(WELL, leader=1001)) for name in NAMES}
+    texts[NAMES[2]] = replace(said(NAMES[2], None), silent=True)
+    with Run(of(texts)) as run, run.on(NAMES[0]):
+        forget()
+        CONTROLLER.next(CONTROLLERS, NAMES, 0)
+    assert [item.name for item in told if not item.serves] == [NAMES[2]]
+
+
+def test_a_controller_does_not_come_with_the_number_of_another():
+    """That one would count as its former disk, and lose its vote."""
+    with pytest.raises(
+        OperationError, match=r"controller_id: 1001 is already a node ID .* such as 2001"
+    ):
+        deploy.let_vote(None, [1001, 1002, 1003], {1, 1001})
+
+
+def test_controllers_of_a_cluster_that_goes_back_are_dismissed_together(monkeypatch):
+    """Of a run that was killed before it had stopped them."""
+    monkeypatch.setitem(state.__dict__, "_strongbox_shared", {})
+    texts = {name: said(name) for name in NAMES}
+    with Run(of(texts), limit=[NAMES[0]]) as run, run.on(NAMES[0]):
+        forget()
+        with pytest.raises(
+            OperationError, match="kafka3: these controllers remain from an unfinished"
+        ):
+            deploy.dismiss(CONTROLLERS)
+
+
+def test_data_without_a_unit_is_emptied_too():
+    """A machine that was installed anew, and has its volumes."""
+    for unit in (True, False):
+        seen = replace(said(NAMES[0], None, running=False), enabled=unit)
+        with Run(of({NAMES[0]: seen})) as run:
+            node = CONTROLLERS[NAMES[0]]
+            *stops, empties = run.commands(NAMES[0], operations.stopped_and_empty, node=node)
+        assert bool(stops) == unit and "-delete" in empties
+
+
+def test_controllers_that_may_decide_are_not_emptied(monkeypatch):
+    """After the last phase, when all machines were installed anew and have their volumes."""
+    monkeypatch.setitem(state.__dict__, "_strongbox_shared", {})
+    texts = {name: said(name, None, running=False) for name in NAMES}
+    with Run(of(texts)) as run, run.on(NAMES[0]):
+        forget()
+        with pytest.raises(OperationError, match="remove the group zookeepers from"):
+            deploy.dismiss(CONTROLLERS, lambda: False)

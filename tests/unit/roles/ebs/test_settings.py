@@ -1,0 +1,128 @@
+import pytest
+
+from strongbox.roles.ebs import discover
+from strongbox.roles.ebs.errors import AwsError
+from strongbox.roles.ebs.model import Instance
+from strongbox.roles.ebs.settings import EbsSettings, problems
+from tests.unit.roles.ebs.test_plan import ARN, DISK, ROLE
+
+GOOD = {
+    "ebs_instance": "i-0123456789abcdef0",
+    "ebs_region": "eu-central-1",
+    "ebs_volumes": {"main": {"size_gib": 50}},
+    "ebs_key_users": [ROLE],
+}
+
+
+def test_a_host_elsewhere_needs_none_of_it():
+    assert EbsSettings.load({"kafka_heap": "1g"}) == EbsSettings()
+
+
+def test_defaults():
+    settings = EbsSettings.load(GOOD)
+    assert settings.alias("payments") == "alias/strongbox-payments-ebs"
+    assert (settings.rotation_days, settings.encryption_by_default) == (365, False)
+    volume = settings.volumes["main"]
+    assert (volume.type, volume.iops, volume.throughput_mib) == ("gp3", 3000, 125)
+
+
+def load(**change):
+    return EbsSettings.load(GOOD | change)
+
+
+@pytest.mark.parametrize(
+    "volume",
+    [
+        {"size_gib": 1},
+        {"size_gib": 160, "iops": 80000, "throughput_mib": 2000},
+        {"size_gib": 4, "type": "io2", "iops": 100},
+        {"size_gib": 256, "type": "io2", "iops": 256000},
+    ],
+)
+def test_the_limits_of_volumes(volume):
+    assert load(ebs_volumes={"main": volume}).volumes["main"].size_gib == volume["size_gib"]
+
+
+@pytest.mark.parametrize(
+    "region",
+    ["eu-central-1", "eusc-de-east-1", "cn-north-1", "us-gov-west-1", "us-isob-east-1"],
+)
+def test_regions_of_every_partition(region):
+    assert load(ebs_region=region).region == region
+
+
+def test_hosts_must_agree():
+    one = load()
+    other = load(ebs_instance="i-00000001", ebs_rotation_days=180, ebs_tags={"a": "b"})
+    elsewhere = EbsSettings()
+    assert problems({"a": one, "b": other, "c": elsewhere}, "") == [
+        "ebs_rotation_days differs between a and b: set it for all hosts",
+        "ebs_tags differs between a and b: set it for all hosts",
+    ]
+    assert problems({"a": one, "b": one}, "") == [
+        "ebs_instance: a and b both have i-0123456789abcdef0"
+    ]
+    assert "are the same key" in problems({"a": load(ebs_kms_key=ARN)}, ARN)[0]
+    assert problems({"c": elsewhere}, ARN) == []
+
+
+def tagged(name, role="broker", number="1"):
+    tags = {"strongbox:role": role, "strongbox:number": number}
+    return Instance(name, "running", "a", tags=tags)
+
+
+def test_hosts_by_tags():
+    found = discover.hosts("payments", [
+        tagged("i-2", number="10"), tagged("i-1", "zookeeper"), tagged("i-3", "controller"),
+        tagged("i-4", "worker"),
+    ])  # fmt: skip
+    assert [(host.name, host.number, host.instance) for host in found] == [
+        ("kafka10", 10, "i-2"),
+        ("controller1", 1, "i-3"),
+        ("connect1", 1, "i-4"),
+        ("zk1", 1, "i-1"),
+    ]
+
+
+@pytest.mark.parametrize(
+    ("instances", "said"),
+    [
+        ([], "no instance has the tag strongbox:cluster=payments"),
+        ([tagged("i-1", role="kafka")], "i-1: its tags strongbox:role='kafka'"),
+        ([tagged("i-1", number="one")], "strongbox:number='one' must be"),
+        ([tagged("i-1"), tagged("i-2", number="01")], "i-1 and i-2 are both kafka1"),
+    ],
+)
+def test_hosts_that_are_tagged_wrongly(instances, said):
+    with pytest.raises(AwsError) as caught:
+        discover.hosts("payments", instances)
+    assert said in str(caught.value)
+
+
+def test_which_volume_is_in_place():
+    from dataclasses import replace
+
+    from strongbox.roles.ebs.model import Stage
+
+    old = replace(DISK, id="vol-00000001", stage=Stage.REPLACED)
+    new = replace(DISK, id="vol-00000002")
+    assert discover.present([]) is discover.present([old]) is None
+    assert discover.present([old, replace(new, stage=Stage.COPY)]) == new.id
+    assert discover.present([old, replace(new, stage=Stage.SWAPPED)]) == new.id
+    assert discover.present([replace(old, stage=Stage.CURRENT), replace(new, stage=Stage.COPY)]) \
+        == old.id  # fmt: skip
+    tagged = {"main": [old, new], "data1": [], "data2": []}
+    found = discover.layout(
+        {"main": 100, "data1": 1, "data2": 1}, tagged.__getitem__, filesystem="ext4"
+    )
+    assert found["main"] == {
+        "device": "/dev/disk/by-id/nvme-Amazon_Elastic_Block_Store_vol00000002",
+        "ebs_volume": new.id,
+        "encryption": "ebs",
+        "min_gib": 99.0,
+        "max_gib": 101.0,
+        "filesystem": "ext4",
+    }
+    # Those that are yet to be made are told apart.
+    assert found["data1"]["ebs_volume"] == "vol-00000000000000000"
+    assert found["data2"]["ebs_volume"] == "vol-00000000000000001"

@@ -1,0 +1,352 @@
+"""Rules for every check and every weaker setting, found in the code and not listed here."""
+
+import datetime
+import hashlib
+import json
+import sys
+import tarfile
+from itertools import product
+
+import pytest
+
+from strongbox.compliance.checks import Judgement, Observed, RoleClaim
+from strongbox.engine import fact_cache
+from strongbox.inventory.cluster import ROLES, Declared, load
+from strongbox.roles.evidence import compliance_controls, crash_test, evaluate, switched_off_checks
+from strongbox.roles.evidence.model import Answer, Check, Looked, Outcome
+from strongbox.roles.evidence.report import Report
+from strongbox.roles.tls.pki import profiles
+from strongbox.roles.tls.pki.keystores import pem_keystore
+from strongbox.services import advisories
+from strongbox.wiring import evidence
+from strongbox.wiring.hosts import PARTS
+from tests import signing_ca
+from tests.unit.roles.evidence.test_checks import seen
+from tests.unit.wiring.test_sidecar_certificates import issued
+
+NOW = datetime.datetime(2030, 5, 1, tzinfo=datetime.UTC)
+RECIPIENT = "age1ql3z7hjy54pw3hyww5ayyfg7zqgvc7w3j2elw8zmrj2kg5sfn9aqmcac8p"
+DISK = {"device": "/dev/disk/by-id/main", "min_gib": 1.0, "max_gib": 2.0}
+EBS = DISK | {"device": "/dev/disk/by-id/ebs", "encryption": "ebs", "ebs_volume": "vol-01234567"}
+#: Every optional check is on.
+STRICT = {
+    "volumes_unencrypted": False,
+    "volumes_layout": {"main": DISK},
+    "custody_recipients": [RECIPIENT],
+    "custody_try_days": 30,
+    "patch_within_days": 30,
+    "evidence_cryptoperiod_days": {"machine": 365},
+    "redaction_log_days": 30,
+    "hardening_time_servers": ["ntp.example.test"],
+    "messages_topics": {"orders": {"keys": ["age:a"], "writers": ["shop"], "readers": []}},
+    "messages_age_recipients": {"a": [RECIPIENT]},
+    "audit_siem": "relp://siem.test:2514",
+    "metrics_port": 9100,
+    "access_complete": ["topics"],
+    "evidence_requirements": [*compliance_controls.TEXTS],
+}
+
+
+IDS = {"zookeepers": "zookeeper_id", "controllers": "controller_id", "brokers": "kafka_broker_id"}
+
+
+def hosts(folder, groups=("zookeepers", "brokers"), **settings):
+    """What a verification expects of three hosts in each group."""
+    archive = folder / "kafka.tgz"
+    with tarfile.open(archive, "w:gz") as packed:
+        for jar in ("kafka-clients-3.9.2", "zookeeper-3.8.6"):
+            packed.addfile(tarfile.TarInfo(f"k/libs/{jar}.jar"))
+    shared = {
+        "common_cluster": "payments",
+        "custody_records_dir": str(folder / "custody"),
+        "tls_ca_dir": str(folder / "ca"),
+    }
+    for role in ("kafka", "zookeeper"):
+        shared[f"{role}_archive"] = str(archive)
+        shared[f"{role}_archive_sha512"] = hashlib.sha512(archive.read_bytes()).hexdigest()
+    declared = {}
+    for number, (group, at) in enumerate(product(groups, (1, 2, 3)), 1):
+        own = {"common_hostname": f"{group}{at}", "common_addresses": [f"192.0.2.{number}"]}
+        own |= {IDS[group]: number} if group in IDS else {}
+        declared[f"{group}{at}"] = Declared([group], shared | STRICT | own | settings)
+    return evidence.evidence(load(declared))
+
+
+def hosts_with_every_check(folder):
+    """Of several clusters, as no single one has all checks."""
+    identity = folder / "identity.pem"
+    identity.touch(0o600)
+    identity.write_bytes(pem_keystore(issued(profiles.sender("payments", "siem"))))
+    external = {"audit_identity": str(identity), "tls_client_issuer": "external"}
+    provider = {name: f"https://login.test/{name}" for name in ("issuer", "keys", "tokens")}
+    provider |= {"audience": "kafka", "claim": "azp", "application_proof": {"client_id": "{azp}"}}
+    oidc = {"port": 9097, "auth": "oidc", "provider": provider, "applications": {"shop": "shop-1"}}
+    listeners = {"USERS": {"port": 9095, "auth": "scram"}, "STAFF": oidc}
+    return [
+        hosts(folder, volumes_layout={"main": DISK, "data": EBS}, kafka_listeners=listeners),
+        hosts(
+            folder,
+            ("controllers", "brokers", "connect"),
+            controller_key_exchange="hybrid",
+            kafka_rack="a",
+        ),
+        hosts(folder, **external),
+    ]
+
+
+def passed(answers):
+    return {item.check.id for item in answers if item.outcome is Outcome.HOLDS}
+
+
+@pytest.mark.parametrize("nothing", ["", Observed(0, "0 files"), Observed(3, "")])
+def test_a_pass_needs_an_observation(nothing):
+    (answer,) = evaluate.answered(Check("x", "x", ()), "a", lambda: Judgement([], nothing))
+    assert answer.outcome is Outcome.UNKNOWN
+
+
+def test_no_check_of_a_probe_passes_on_missing_or_empty_evidence(tmp_path):
+    parts, ran = [*seen(), "kafka", "zookeeper"], set()
+    nothing = (None, {}, [], "", {"error": "unreadable"})
+    for declared, value in product(hosts_with_every_check(tmp_path), nothing):
+        wires = {
+            name: {"answers": [{"met": value} for _ in evaluate.targets(declared, name)]}
+            for name in declared
+        }
+        for host in (None, {}, dict.fromkeys(parts, value)):
+            answers = evaluate.judge(
+                declared, {it: Looked(host, wires[it]) for it in declared}, NOW
+            )
+            ran |= {item.check for item in answers}
+            # A port that accepts the connection is reachable, whatever it says then.
+            assert passed(answers) <= {"wire.open"}, (value, host)
+        assert not passed(evaluate.judge(declared, {}, NOW))
+    assert ran >= {*evaluate.ALL}
+
+
+@pytest.mark.parametrize("blank", [False, True], ids=["no answer", "a new host's answer"])
+def test_no_check_of_a_role_passes_on_missing_or_empty_evidence(tmp_path, monkeypatch, blank):
+    def answer(question, *_, **__):
+        asked = question.arguments.get("asked")
+        return asked.blank if blank and asked else None
+
+    for name in ("recall", "read", "ask"):
+        real = getattr(fact_cache, name)
+        for module in [*sys.modules.values()]:
+            if module.__name__.startswith("strongbox.") and vars(module).get(name) is real:
+                monkeypatch.setattr(module, name, answer)
+    answers = [
+        answer
+        for declared in hosts_with_every_check(tmp_path)
+        for name, item in declared.items()
+        for claim in item.questions
+        if claim.check is not evidence.ACCEPTED  # about the declaration, not about a host
+        for answer in evaluate.answered(claim.check, name, claim.judged)
+    ]
+    assert {item.check for item in answers} == {check for part in PARTS for check in part.checks}
+    # The forwarder's certificate is a file on this machine, which was really examined.
+    assert passed(answers) <= {"audit.identity"}
+
+
+@pytest.mark.parametrize(
+    "said",
+    [{}, {"packets": 0, "canary": 0, "complete": True, "holding": [], "dumps": [], "read": 0,
+          "journal": True, "disks": {}, "inside": 0}],
+)  # fmt: skip
+def test_no_proof_passes_on_empty_evidence(tmp_path, monkeypatch, said):
+    monkeypatch.setattr(crash_test, "_probe", lambda *_: said)
+    monkeypatch.setattr(crash_test, "run", lambda *_: ["0"])  # the process id of a stopped unit
+    answers = [
+        *crash_test._searched(hosts(tmp_path)["brokers1"], "canary", 0, crashed=True),
+        *evaluate.answered(crash_test.NETWORK, "a", lambda: crash_test._heard(said)),
+        *evaluate.answered(crash_test.TRACE, "a", lambda: crash_test._traced("a", "kafka")),
+    ]
+    assert {item.check for item in answers} == {*crash_test.CHECKS}
+    assert {item.outcome for item in answers} == {Outcome.UNKNOWN}
+
+
+def best_report(declared, monkeypatch):
+    """The report of a cluster on which every check that runs passes."""
+
+    def passing(claim):
+        return claim if claim.off else RoleClaim(claim.check, list, "seen")
+
+    def judged(checks, host, *_):
+        return [Answer(it.check, host.name, Outcome.HOLDS, ("seen",)) for it in checks
+                if it.where(host)]  # fmt: skip
+
+    monkeypatch.setattr(evaluate, "_judged", judged)
+    looked = {
+        name: Looked(
+            host={},
+            answers=[
+                answer
+                for claim in map(passing, item.questions)
+                for answer in evaluate.answered(claim.check, name, claim.judged)
+            ],
+        )
+        for name, item in declared.items()
+    }
+    return Report.of("payments", declared, looked, evaluate.judge(declared, looked, NOW), NOW)
+
+
+def required(report):
+    return {item["code"]: item for item in json.loads(report.as_json())["requirements"]}
+
+
+WEAKER = {role.key(name): field for role in ROLES for name, field in role.weaker_fields().items()}
+#: For those that are not booleans, and what else a weaker value needs.
+VALUES = {
+    "kafka_client_auth": {"kafka_client_auth": "none"},
+    "volumes_extra_keyslots": {"volumes_extra_keyslots": ["main/0", "main/7"]},
+    "volumes_unencrypted": {"volumes_unencrypted": True, "volumes_layout": {}},
+    "volumes_unlock_sealed_by": {"volumes_unlock_sealed_by": "host"},
+}
+
+
+def test_every_weaker_setting_says_which_checks_it_switches_off():
+    assert switched_off_checks.SWITCHED_OFF.keys() >= WEAKER.keys()
+    named = (*switched_off_checks.SWITCHED_OFF.values(), switched_off_checks.BY_PLAINTEXT_PORT,
+             switched_off_checks.BY_PLAINTEXT_ZOOKEEPER)  # fmt: skip
+    assert {id for ids in named for id in ids} <= {check.id for check in evidence.claims()}
+
+
+def without(setting):
+    return {setting: type(STRICT[setting])()}
+
+
+@pytest.mark.parametrize(
+    ("setting", "settings"),
+    [(name, VALUES.get(name, {name: True})) for name in WEAKER]
+    + [(name, without(name)) for name in STRICT if name.endswith(("_days", "_servers"))],
+)
+def test_no_requirement_is_ticked_or_dropped_when_a_setting_switches_its_check_off(
+    tmp_path, monkeypatch, setting, settings
+):
+    strict = best_report(hosts(tmp_path), monkeypatch)
+    weak = best_report(hosts(tmp_path, **settings), monkeypatch)
+    before, after = required(strict), required(weak)
+    assert after.keys() == before.keys()
+    assert weak.verdict == 0
+    # Whatever passed before, and no longer does on every host, is switched off by this setting.
+    runs = [{(it.check.id, it.host) for it in report.answers if it.outcome is Outcome.HOLDS}
+            for report in (strict, weak)]  # fmt: skip
+    lost = {id for id, _ in runs[0] - runs[1]}
+    assert lost == {*switched_off_checks.SWITCHED_OFF.get(setting, lost)}
+    assert lost or setting in WEAKER
+    for code, item in before.items():
+        if lost & {*item["claims"]}:
+            assert after[code]["outcome"] == "switched off", code
+            assert any(line.startswith(setting) for line in after[code]["switched_off_by"]), code
+        else:
+            assert after[code]["outcome"] == item["outcome"], code
+
+
+def test_unencrypted_disks_are_not_ticked_as_encrypted(tmp_path, monkeypatch):
+    found = required(best_report(hosts(tmp_path, **VALUES["volumes_unencrypted"]), monkeypatch))
+    for code in ("164.312(a)(2)(iv)", "SC-28(1)", "PCI 3.5.1.3", "RTS 6(2)(a)"):
+        assert found[code]["switched_off_by"] == ["volumes_unencrypted = True"]
+    # Private keys and SCRAM credentials are on those disks too.
+    for code in ("PCI 8.3.2", "PCI 3.6.1.2", "RTS 7(2)", "DORA 9(4)(d)"):
+        assert "volumes_unencrypted = True" in found[code]["switched_off_by"]
+
+
+def test_disk_encryption_alone_is_not_ticked_for_card_numbers(tmp_path, monkeypatch):
+    found = required(best_report(hosts(tmp_path, messages_topics={}), monkeypatch))
+    assert found["PCI 3.5.1.2"]["switched_off_by"] == ["messages_topics is not set"]
+    assert found["SC-28(1)"]["outcome"] == "holds"
+
+
+def test_a_finding_is_reported_beside_the_setting_that_weakens_its_check(tmp_path):
+    host = hosts(tmp_path, hardening_kdump_allowed=True)["brokers1"]
+    (check,) = host.switched_off
+    finding = Answer(check, host.name, Outcome.FINDING, ("sleep.target is not masked",))
+    found = evaluate.judge({host.name: host}, {host.name: Looked(answers=[finding])}, NOW)
+    assert [it.outcome for it in found if it.check == check] == [Outcome.FINDING, Outcome.OFF]
+
+
+def test_a_worker_as_declared_has_no_unmitigated_cve(tmp_path):
+    worker = hosts(tmp_path, ("controllers", "brokers", "connect"))["connect1"]
+    assert advisories.opened("connect", "3.9.2", worker.command) == []
+
+
+def test_the_roots_of_an_external_ca_are_those_of_the_client_listeners(tmp_path):
+    assert hosts(tmp_path)["brokers1"].external_roots == {}
+    root = signing_ca.pem(signing_ca.root("Bank root", NOW).root)
+    (tmp_path / "ca/payments/external").mkdir(parents=True)
+    (tmp_path / "ca/payments/external/trusted.pem").write_bytes(root)
+    host = hosts(tmp_path, tls_client_issuer="external")["brokers1"]
+    assert host.external_roots == {"clients": root.decode()}
+
+
+def test_weaker_settings_are_listed_without_python_syntax(tmp_path):
+    topics = {"orders": STRICT["messages_topics"]["orders"] | {"clear_until": "9999-12-31"}}
+    host = hosts(tmp_path, messages_topics=topics, **VALUES["volumes_extra_keyslots"])["brokers1"]
+    keyslots, plaintext = host.weaker
+    assert keyslots.startswith("volumes_extra_keyslots = main/0, main/7: ")
+    assert plaintext.startswith("messages_topics: orders: clear_until")
+
+
+@pytest.mark.parametrize(
+    ("code", "setting", "enough", "too_weak"),
+    [
+        ("PCI 10.5.1", "redaction_log_days", 365, 364),
+        ("PCI 10.5.1", "audit_keep_days", 365, 1),
+        ("PCI 6.3.3", "patch_within_days", 31, 32),
+    ],
+)
+def test_a_requirement_with_its_own_period_is_not_ticked_for_a_weaker_one(
+    tmp_path, monkeypatch, code, setting, enough, too_weak
+):
+    met, short = (
+        best_report(hosts(tmp_path, **{"redaction_log_days": 365, setting: days}), monkeypatch)
+        for days in (enough, too_weak)
+    )
+    before, after = required(met), required(short)
+    assert (before[code]["outcome"], after[code]["outcome"]) == ("holds", "switched off")
+    (line,) = after[code]["switched_off_by"]
+    assert line.startswith(f"{setting} = {too_weak}")
+    assert line in short.as_html("")
+    assert [key for key in before if before[key] != after[key]] == [code]
+    assert short.verdict == 0
+
+
+def ids(report, key):
+    return [item["id"] for item in json.loads(report.as_json())[key]]
+
+
+@pytest.mark.parametrize(
+    ("settings", "id"),
+    [
+        ({"hardening_kdump_allowed": True}, "host.system"),
+        (VALUES["volumes_extra_keyslots"], "volumes.keys"),
+        (VALUES["volumes_unlock_sealed_by"], "volumes.keys"),
+    ],
+)
+def test_a_check_that_still_runs_stays_among_the_claims(tmp_path, monkeypatch, settings, id):
+    report = best_report(hosts(tmp_path, **settings), monkeypatch)
+    assert (id in ids(report, "claims"), id in ids(report, "switched_off")) == (True, False)
+
+
+def test_a_cluster_without_luks_drops_no_check_or_requirement(tmp_path, monkeypatch):
+    luks = best_report(hosts(tmp_path), monkeypatch)
+    ebs = best_report(hosts(tmp_path, volumes_layout={"main": EBS}), monkeypatch)
+    assert {"volumes.keys", "volumes.tried"} <= {*ids(ebs, "switched_off")}
+    found = required(ebs)
+    assert found.keys() == required(luks).keys()
+    assert (found["PCI 3.6.1.2"]["outcome"], found["SC-28(1)"]["outcome"]) == (
+        "switched off", "holds",
+    )  # fmt: skip
+
+
+def test_a_check_that_two_settings_switch_off_is_listed_once(tmp_path, monkeypatch):
+    declared = hosts(tmp_path, volumes_layout={"main": EBS}, volumes_unlock_sealed_by="host")
+    assert ids(best_report(declared, monkeypatch), "switched_off").count("volumes.keys") == 1
+
+
+def test_acls_are_not_reported_as_in_force_while_a_plaintext_port_bypasses_them(
+    tmp_path, monkeypatch
+):
+    monkeypatch.setattr(evidence, "_joined", lambda here: {"OLD": 9092} if here.broker else {})
+    monkeypatch.setattr(evidence, "_joined_since", lambda *_: None)
+    report = best_report(hosts(tmp_path), monkeypatch)
+    assert not passed(report.answers) & {"kafka.acls", "access.declared", "access.revoked"}

@@ -1,0 +1,270 @@
+"""What each check makes of the answers that ports gave to other hosts."""
+
+import base64
+import copy
+from dataclasses import replace
+
+import pytest
+from cryptography.hazmat.primitives.serialization import Encoding
+
+from strongbox.engine.listener import LOGIN, Listener
+from strongbox.roles.evidence import evaluate
+from strongbox.roles.evidence.model import KeyStore, Looked, Outcome
+from strongbox.roles.tls.pki import profiles
+from strongbox.roles.tls.pki.profiles import AuthorityName
+from tests.unit.roles.evidence.test_checks import declared
+from tests.unit.tls_support import CLUSTER, NOW, YEAR, make_cluster
+
+AUTHORITIES, KEYRING = make_cluster(NOW - YEAR * 3)
+REFUSED = {"let_in": False, "why": "TLSV13_ALERT_CERTIFICATE_REQUIRED"}
+ANSWERED = {"let_in": True, "why": "answered"}
+SILENT = {"let_in": None, "why": "no answer"}
+SLOW = {"let_in": None, "why": "_ssl.c:989: The handshake operation timed out"}
+LISTENER = Listener(9093, "kafka", "cluster")
+
+
+def certificate(spec, now=NOW):
+    issuer = AUTHORITIES.current(spec.authority, NOW)
+    made = profiles.issue(spec, issuer.certificate, KEYRING.key(issuer), YEAR, now).certificate
+    return base64.b64encode(made.public_bytes(Encoding.DER)).decode()
+
+
+RIGHT = certificate(profiles.broker_internal(CLUSTER, "kafka1.test"))
+
+
+def answer():
+    """That of a port as declared."""
+    return {
+        "met": {"version": "TLSv1.3", "cipher": "TLS_AES_256_GCM_SHA384", "certificate": RIGHT}
+        | REFUSED,
+        "plain": {"let_in": False, "why": "closed"},
+        "old": "", "weak": "", "other": {"authority": "zookeeper"} | REFUSED,
+    }  # fmt: skip
+
+
+def hosts(listener=LISTENER):
+    issuers = {str(name): AUTHORITIES.trusted(name, NOW) for name in AuthorityName}
+    return {
+        "kafka1": declared(listeners=[listener], issuers=issuers, renew_fraction=0.3),
+        "zk1": declared("zk1", listeners=[]),
+        "zk2": declared("zk2", listeners=[]),
+    }
+
+
+def outcomes(first, second=None, listener=LISTENER):
+    """Of the checks that do not hold, when zk1 and zk2 got these answers."""
+    looked = {
+        name: Looked(wire={"answers": [said]})
+        for name, said in (("zk1", first), ("zk2", second or answer()))
+    }
+    found = {}
+    for item in evaluate.judge(hosts(listener), looked, NOW):
+        if item.host == "kafka1" and item.check.id.startswith("wire."):
+            found.setdefault(item.check.id, set()).add(item.outcome)
+    return {check: outcomes for check, outcomes in found.items() if outcomes != {Outcome.HOLDS}}
+
+
+def met(**more):
+    return lambda said: said["met"].update(more)
+
+
+def said_of(**more):
+    return lambda said: said.update(more)
+
+
+def test_a_port_must_show_the_name_that_it_advertises():
+    listener = replace(LISTENER, reached="kafka.bank.test:443")
+    assert outcomes(answer(), listener=listener) == {"wire.name": {Outcome.FINDING}}
+    said = answer()
+    spec = profiles.broker_client_listener(CLUSTER, "kafka1.test", (), ("kafka.bank.test",))
+    said["met"]["certificate"] = certificate(spec)
+    assert outcomes(said, said, replace(listener, authority="clients")) == {}
+
+
+def test_a_port_with_a_server_name_must_show_that_name():
+    listener = replace(LISTENER, server_name=profiles.EXPORTER_NAME)
+    said = answer()
+    said["met"]["certificate"] = certificate(profiles.exporter(CLUSTER, "kafka1.test"))
+    assert outcomes(said, said, listener) == {}
+    assert [*outcomes(said, said)] == [*outcomes(answer(), listener=listener)] == ["wire.name"]
+
+
+@pytest.mark.parametrize(
+    ("roots", "untrusted", "outcome"),
+    [
+        ("PEM", "", Outcome.HOLDS),
+        ("PEM", "unable to get local issuer certificate", Outcome.FINDING),
+        ("PEM", None, Outcome.UNKNOWN),
+        ("", "", Outcome.UNKNOWN),
+    ],
+)
+def test_with_an_external_ca_the_validation_of_the_chain_decides(roots, untrusted, outcome):
+    cluster = hosts(replace(LISTENER, authority="clients"))
+    cluster["kafka1"] = replace(cluster["kafka1"], external_roots={"clients": roots})
+    assert [target.roots for target in evaluate.targets(cluster, "zk1")] == [roots]
+    looked = {"zk1": Looked(wire={"answers": [answer() | {"untrusted": untrusted}]})}
+    found = [it for it in evaluate.judge(cluster, looked, NOW) if it.check.id == "wire.issuer"]
+    assert [it.outcome for it in found if it.host == "kafka1"] == [outcome]
+
+
+def test_a_key_exchange_group_is_reported_as_a_preference():
+    looked = {"zk1": Looked(wire={"answers": [answer() | {"group": "X25519MLKEM768"}]})}
+    found = next(it for it in evaluate.judge(hosts(), looked, NOW) if it.check.id == "wire.cipher")
+    assert found.evidence == (
+        "port 9093 from 1 host: TLS_AES_256_GCM_SHA384 (key exchange: offers hybrid, "
+        "X25519MLKEM768)",
+    )
+
+
+def test_everything_holds_for_a_port_as_declared():
+    assert outcomes(answer()) == {}
+    # What Go chooses on a host whose processor has no instructions for AES.
+    said = answer()
+    said["met"]["cipher"] = "TLS_CHACHA20_POLY1305_SHA256"
+    assert outcomes(said) == {}
+
+
+@pytest.mark.parametrize(
+    ("change", "check"),
+    [
+        (said_of(plain=ANSWERED), "wire.plaintext"),
+        (said_of(old="TLSv1.2"), "wire.version"),
+        (met(version="TLSv1.2"), "wire.version"),
+        (said_of(weak="TLSv1.2"), "wire.cipher"),
+        (met(cipher="AES256-SHA"), "wire.cipher"),
+        (met(**ANSWERED), "wire.certificate"),
+        (said_of(other={"authority": "zookeeper"} | ANSWERED), "wire.authority"),
+        (met(certificate=certificate(profiles.broker_internal(CLUSTER, "kafka2.test"))), "wire.name"),
+        (met(certificate=certificate(profiles.broker_client_listener(CLUSTER, "kafka1.test"))),
+         "wire.issuer"),
+        (met(certificate=certificate(profiles.broker_internal(CLUSTER, "kafka1.test"), NOW - YEAR * 2)),
+         "wire.expiry"),
+        (met(certificate=certificate(
+            profiles.broker_internal(CLUSTER, "kafka1.test"), NOW - YEAR * 0.9)), "wire.expiry"),
+    ],
+)  # fmt: skip
+def test_what_one_host_saw_is_a_finding(change, check):
+    said = copy.deepcopy(answer())
+    change(said)
+    assert outcomes(said) == {check: {Outcome.FINDING}}
+    # Nor is it hidden by a host to which the port said nothing, or hides that one.
+    quiet = {"met": SILENT, "plain": SILENT, "old": None, "weak": None,
+             "other": {"authority": "zookeeper"} | SILENT}  # fmt: skip
+    assert outcomes(said, quiet)[check] == {Outcome.FINDING, Outcome.UNKNOWN}
+
+
+def test_who_does_not_log_in_is_refused_where_a_password_is_demanded():
+    listener = Listener(9093, LOGIN, "cluster", certificate=False)
+    assert outcomes(answer(), listener=listener) == {}
+    open_to_all = answer()
+    open_to_all["met"].update(ANSWERED)
+    assert outcomes(open_to_all, listener=listener) == {"wire.password": {Outcome.FINDING}}
+
+
+def test_a_port_that_nobody_reaches():
+    found = outcomes({"absent": "Connection refused"}, {"absent": "timed out"})
+    assert found.pop("wire.open") == {Outcome.FINDING}
+    assert all(item == {Outcome.UNKNOWN} for item in found.values())
+    assert outcomes({"absent": "Connection refused"}) == {}, "a firewall may keep hosts apart"
+
+
+@pytest.mark.parametrize(
+    ("change", "check"),
+    [
+        (met(**SILENT), "wire.certificate"),
+        (said_of(other={"authority": "zookeeper"} | SLOW), "wire.authority"),
+        (said_of(plain=SILENT), "wire.plaintext"),
+        (said_of(old=None), "wire.version"),
+        (said_of(weak=None), "wire.cipher"),
+    ],
+)
+def test_silence_is_neither_refusal_nor_welcome(change, check):
+    said = copy.deepcopy(answer())
+    change(said)
+    assert outcomes(said) == {check: {Outcome.UNKNOWN}}
+
+
+def test_without_a_handshake_nothing_is_said_of_certificates_and_ciphers():
+    """As on a port without TLS."""
+    said = answer() | {"plain": ANSWERED}
+    said["met"] = {"version": "", "let_in": None, "why": "WRONG_VERSION_NUMBER"}
+    assert outcomes(said, said) == {
+        "wire.plaintext": {Outcome.FINDING},
+        "wire.version": {Outcome.FINDING},
+    } | {
+        f"wire.{name}": {Outcome.UNKNOWN}
+        for name in ("certificate", "cipher", "expiry", "issuer", "name")
+    }
+
+
+def test_what_nobody_tried_is_unknown():
+    said = answer()
+    for name in ("plain", "other", "old", "weak"):
+        said.pop(name)
+    assert outcomes(said, said) == {
+        f"wire.{name}": {Outcome.UNKNOWN}
+        for name in ("plaintext", "authority", "version", "cipher")
+    }
+
+
+def test_a_port_that_is_declared_to_demand_nothing():
+    said = answer() | {"other": {"authority": "zookeeper"} | ANSWERED}
+    said["met"] |= ANSWERED
+    open_to_all = Listener(9093, "kafka", "cluster", certificate=False)
+    assert outcomes(said, said, open_to_all) == {}
+
+
+def test_without_the_authorities_nothing_is_said_of_issuers():
+    declared_hosts = hosts()
+    declared_hosts["kafka1"] = declared(listeners=[LISTENER])
+    looked = {"zk1": Looked(wire={"answers": [answer()]})}
+    (found,) = [
+        item for item in evaluate.judge(declared_hosts, looked, NOW) if item.check.id == "wire.issuer"
+        and item.host == "kafka1"
+    ]  # fmt: skip
+    assert found.outcome is Outcome.UNKNOWN
+
+
+def test_hosts_begin_at_different_ports():
+    names = {name: declared(name) for name in ("a", "b", "c")}
+    assert [item.host for item in evaluate.targets(names, "b")] == ["c", "a"]
+    assert [item.host for item in evaluate.targets(names, "c")] == ["a", "b"]
+
+
+def test_of_many_hosts_a_few_try_what_must_be_refused():
+    names = {f"h{number:02}": declared(f"h{number:02}") for number in range(24)}
+    trying = [
+        asking for asking in names for item in evaluate.targets(names, asking)
+        if item.host == "h07" and item.refusals
+    ]  # fmt: skip
+    assert len(trying) == evaluate.ASKERS
+
+
+def test_somebody_who_must_be_refused_is_among_them():
+    """ZooKeeper hosts have certificates of one authority only, which is that of their ports."""
+    identity = KeyStore("/keystore", "")
+    listener = Listener(2182, "zookeeper", "zookeeper")
+    members = {
+        f"zk{number}": declared(
+            f"zk{number}",
+            unit="zookeeper",
+            listeners=[listener],
+            identities={"zookeeper": identity},
+        )
+        for number in range(1, 8)
+    }
+    broker = declared("kafka1", identities={"cluster": identity, "zookeeper": identity})
+    names = {"kafka1": broker, **members}
+    tried = {item.host for item in evaluate.targets(names, "kafka1") if item.refusals}
+    assert tried == members.keys()
+
+
+def test_hosts_of_each_service_try_what_must_be_refused():
+    """A firewall may let only some services reach a port."""
+    units = {f"{unit}{number}": unit for unit in ("kafka", "zookeeper") for number in (1, 2, 3)}
+    names = {name: declared(name, unit=unit) for name, unit in units.items()}
+    trying = {(asking, item.host) for asking in names for item in evaluate.targets(names, asking)
+              if item.refusals}  # fmt: skip
+    for name in names:
+        found = [units[asking] for asking, host in trying if host == name]
+        assert sorted(found) == ["kafka"] * evaluate.ASKERS + ["zookeeper"] * evaluate.ASKERS

@@ -1,0 +1,542 @@
+import base64
+import datetime
+import os
+import re
+import subprocess
+from dataclasses import replace
+
+import pytest
+from cryptography.hazmat.primitives.serialization import Encoding
+from hypothesis import given
+from hypothesis import strategies as st
+
+from strongbox.engine.settings import CommonSettings, SettingsError
+from strongbox.roles.kafka import files
+from strongbox.roles.kafka.cli_tools import TOOLS
+from strongbox.roles.kafka.commands import ready_command
+from strongbox.roles.kafka.files import started_with, wanted
+from strongbox.roles.kafka.layout import CHROOT, BrokerHost, Layout, Stores
+from strongbox.roles.kafka.settings import KafkaSettings
+from strongbox.roles.tls.pki.keystores import StoreType, paths
+from strongbox.services.kafka_node import Ensemble, Quorum
+from tests import signing_ca
+from tests.unit import host_files
+from tests.unit.host_files import LOG, written
+from tests.unit.roles.kafka.test_settings import PROVIDER
+
+COMMON = CommonSettings(cluster="payments", hostname="kafka1.example.test")
+COMPANY = signing_ca.root("Company root", datetime.datetime.now(datetime.UTC)).certificate
+
+
+def stores(kind):
+    tls = Layout(COMMON.base_dir).tls
+    return Stores(*(paths(f"{tls}/{name}", kind) for name in ("internal", "client")))
+
+
+PEM, PKCS12 = stores(StoreType.PEM), stores(StoreType.PKCS12)
+
+
+def shown(of):
+    """To ZooKeeper."""
+    kind = StoreType.PKCS12 if of.internal.password else StoreType.PEM
+    return paths(f"{Layout(COMMON.base_dir).tls}/zookeeper", kind)
+
+
+def host(of=PEM, common=COMMON, **settings):
+    data = {"kafka_broker_id": 1, "kafka_archive": "kafka.tgz", **settings}
+    return BrokerHost(
+        settings=KafkaSettings.load(data),
+        common=common,
+        ensemble=Ensemble([f"zk{n}.example.test:2182" for n in (3, 1, 2)], CHROOT, shown(of)),
+        brokers=[f"kafka{n}.example.test:9093" for n in (2, 1, 3)],
+        stores=of,
+        software="/opt/strongbox/dist/0123456789abcdef",
+        log=replace(LOG, unit="kafka"),
+        authorities=lambda _: [COMPANY],
+    )
+
+
+def file(of, name):
+    return written(wanted(of), name)
+
+
+def properties(of, name="server.properties"):
+    return host_files.properties(file(of, name).content)
+
+
+CLIENT, INTERNAL = "listener.name.client.ssl.", "listener.name.internal.ssl."
+ZOOKEEPERS = "zk1.example.test:2182,zk2.example.test:2182,zk3.example.test:2182/kafka"
+
+
+TOLD = b"""
+# Every listener is TLS.
+listeners=INTERNAL://:9093,CLIENT://:9094
+listener.security.protocol.map=INTERNAL:SSL,CLIENT:SSL
+inter.broker.listener.name=INTERNAL
+ssl.client.auth=required
+listener.name.client.ssl.client.auth=required
+listener.name.client.ssl.truststore.location=/srv/strongbox/kafka/tls/client-trust.pem
+# Nothing is allowed that nobody has allowed.
+authorizer.class.name=strongbox.RightsInZookeeper
+allow.everyone.if.no.acl.found=false
+super.users=User:broker@cluster;User:admin@operators
+auto.create.topics.enable=false
+unclean.leader.election.enable=false
+# ZooKeeper is reached over mutual TLS in a folder of its own, the first time with patience.
+zookeeper.connect=zk1.example.test:2182,zk2.example.test:2182,zk3.example.test:2182/kafka
+zookeeper.set.acl=true
+zookeeper.ssl.client.enable=true
+zookeeper.clientCnxnSocket=org.apache.zookeeper.ClientCnxnSocketNetty
+zookeeper.ssl.protocol=TLSv1.3
+zookeeper.ssl.endpoint.identification.algorithm=HTTPS
+zookeeper.connection.timeout.ms=120000
+"""
+
+
+def test_a_broker_is_told_to_encrypt_and_to_refuse():
+    config = properties(host())
+    assert host_files.properties(TOLD).items() <= config.items()
+    assert "security.inter.broker.protocol" not in config
+
+
+SETTINGS = {
+    "kafka_client_auth": "none",
+    "kafka_super_users": ["ops@operators"],
+    "kafka_client_advertised_name": "lb.example.test",
+    "kafka_client_advertised_port": 443,
+    "kafka_default_replication_factor": 5,
+    "kafka_min_insync_replicas": 3,
+    "kafka_config": {"broker.rack": "a\\b", "zookeeper.connection.timeout.ms": 20000},
+}
+TOLD_BY_SETTINGS = rb"""
+listener.name.client.ssl.client.auth=none
+listener.name.internal.ssl.client.auth=required
+super.users=User:broker@cluster;User:admin@operators;User:ops@operators
+advertised.listeners=INTERNAL://kafka1.example.test:9093,CLIENT://lb.example.test:443
+# Kafka's own topics follow the settings for others.
+default.replication.factor=5
+offsets.topic.replication.factor=5
+transaction.state.log.replication.factor=5
+min.insync.replicas=3
+transaction.state.log.min.isr=3
+broker.rack=a\\b
+zookeeper.connection.timeout.ms=20000
+"""
+
+
+def test_settings_reach_the_broker():
+    told = host_files.properties(TOLD_BY_SETTINGS)
+    assert told.items() <= properties(host(**SETTINGS)).items()
+
+
+def test_internal_is_mutual_tls_1_3_with_the_clusters_authority():
+    config = properties(host())
+    assert config[f"{INTERNAL}enabled.protocols"] == "TLSv1.3"
+    assert config[f"{INTERNAL}truststore.location"] == PEM.internal.truststore
+    assert config[f"{INTERNAL}endpoint.identification.algorithm"] == "https"
+
+
+def test_suites_fit_the_protocols_and_have_forward_secrecy():
+    both, only = properties(host()), properties(host(kafka_client_tls_protocols=["TLSv1.3"]))
+    assert both[f"{CLIENT}enabled.protocols"] == "TLSv1.3,TLSv1.2"
+    suites = both[f"{CLIENT}cipher.suites"].split(",")
+    assert all(re.fullmatch(r"TLS_(ECDHE_(ECDSA|RSA)_WITH_)?AES_\d+_GCM_SHA\d+", s) for s in suites)
+    assert "ECDHE" not in only[f"{CLIENT}cipher.suites"]
+    # A protocol of TLSv1.2 would forbid 1.3.
+    assert both[f"{CLIENT}protocol"] == "TLSv1.3"
+
+
+def test_another_listener_is_like_client_with_stores_and_names_of_its_own():
+    own = paths(f"{Layout(COMMON.base_dir).tls}/partners", StoreType.PEM)
+    of = host(
+        replace(PEM, added={"PARTNERS": own}),
+        kafka_listeners={"PARTNERS": {"port": 9095, "advertised": "kafka{id}.partners.example"}},
+    )
+    config = properties(of)
+    assert config["listeners"] == "INTERNAL://:9093,CLIENT://:9094,PARTNERS://:9095"
+    assert config["advertised.listeners"].endswith(",PARTNERS://kafka1.partners.example:9095")
+    assert config["listener.security.protocol.map"].endswith(",PARTNERS:SSL")
+    prefixes = ("listener.name.client.", "listener.name.partners.")
+    client, partners = (
+        {key.removeprefix(prefix): text for key, text in config.items() if key.startswith(prefix)}
+        for prefix in prefixes
+    )
+    assert partners.pop("ssl.keystore.location") == own.keystore
+    assert partners.pop("ssl.truststore.location") == own.truststore
+    assert partners.items() < client.items()
+    assert own.keystore in of.store_files
+
+
+@pytest.mark.parametrize(("auth", "shown"), [("scram", "none"), ("certificate+scram", "required")])
+def test_where_users_log_in_with_passwords(auth, shown):
+    of = host(
+        replace(PEM, added={"PARTNERS": PEM.client}),
+        kafka_listeners={"PARTNERS": {"port": 9095, "auth": auth}},
+    )
+    config, own = properties(of), "listener.name.partners."
+    assert config["listener.security.protocol.map"] == "INTERNAL:SSL,CLIENT:SSL,PARTNERS:SASL_SSL"
+    assert config[f"{own}ssl.client.auth"] == shown
+    assert config[f"{own}sasl.enabled.mechanisms"] == "SCRAM-SHA-512,SCRAM-SHA-256"
+    assert config[f"{own}connections.max.reauth.ms"] == "3600000"
+    assert config[f"{own}principal.builder.class"] == "strongbox.PasswordNames"
+    assert f"{own}ssl.principal.mapping.rules" not in config
+
+
+def test_where_a_company_s_certificates_are_taken():
+    own = paths(f"{Layout(COMMON.base_dir).tls}/company", StoreType.PEM)
+
+    def declared(**names):
+        listener = {"port": 9095, "issuers": "company.pem", "applications": names}
+        return host(replace(PEM, added={"COMPANY": own}), kafka_listeners={"COMPANY": listener})
+
+    of = declared(billing="CN=billing")
+    config, prefix = properties(of), "listener.name.company."
+    assert config[f"{prefix}ssl.client.auth"] == "required"
+    assert config[f"{prefix}ssl.truststore.location"] == own.truststore
+    assert config[f"{prefix}principal.builder.class"] == "strongbox.ListedNames"
+    assert f"{prefix}ssl.principal.mapping.rules" not in config
+    listed = file(of, "applications")
+    assert (listed.path, listed.mode) == (config["strongbox.applications"], "640")
+    authority = base64.b64encode(COMPANY.public_bytes(Encoding.DER))
+    assert listed.content == b"COMPANY %s\nCOMPANY billing CN=billing\n" % authority
+    # Others come and go without a restart.
+    assert started_with(declared(orders="CN=orders")) == started_with(of)
+    assert file(declared(), "applications").content == b"COMPANY %s\n" % authority
+    # A broker that still has the listener lets nobody in any more.
+    assert file(host(), "applications").content == b""
+
+
+def test_a_listener_takes_tokens_of_one_provider():
+    own = paths(f"{Layout(COMMON.base_dir).tls}/staff", StoreType.PEM)
+
+    def declared(**changes):
+        provider = {**PROVIDER, "authorities": "company-web.pem"}
+        listener = {"port": 9095, "auth": "oidc", "provider": provider, **changes}
+        return host(replace(PEM, added={"STAFF": own}), kafka_listeners={"STAFF": listener})
+
+    of = declared(applications={"billing": "9c1e"}, people="example.com")
+    config, prefix = properties(of), "listener.name.staff."
+    assert "STAFF:SASL_SSL" in config["listener.security.protocol.map"]
+    assert config[f"{prefix}ssl.client.auth"] == "none"
+    assert config[f"{prefix}principal.builder.class"] == "strongbox.TokenNames"
+    assert config[f"{prefix}sasl.enabled.mechanisms"] == "OAUTHBEARER"
+    told = {
+        name.removeprefix(f"{prefix}oauthbearer.sasl."): value
+        for name, value in config.items()
+        if name.startswith(f"{prefix}oauthbearer")
+    }
+    assert told["oauthbearer.expected.issuer"] == PROVIDER["issuer"]
+    assert told["oauthbearer.expected.audience"] == "kafka"
+    assert "-----BEGIN CERTIFICATE-----" in told["jaas.config"]
+    # Kafka 4 asks for keys nowhere else.
+    unit = file(of, "kafka.service").content.decode()
+    assert f"sasl.oauthbearer.allowed.urls={PROVIDER['keys']} " in unit
+    assert "allowed.urls" not in file(host(), "kafka.service").content.decode()
+    assert file(of, "applications").content == (
+        b"STAFF billing 9c1e\nSTAFF @example.com preferred_username\n"
+    )
+    # Others come and go without a restart.
+    assert started_with(declared()) == started_with(of)
+    # Who has an address is no application, also where no people come in.
+    assert file(declared(), "applications").content == b"STAFF @ preferred_username\n"
+
+
+def test_pem_needs_no_password():
+    assert not [key for key in properties(host()) if "password" in key]
+    assert not [key for key in properties(host(), "cli.properties") if "password" in key]
+    assert "config.providers" not in properties(host())
+
+
+def test_pkcs12_passwords_are_references_that_the_provider_may_follow():
+    """For `kafka-cli`. A broker reads them itself, as it follows no reference."""
+    assert not [key for key in properties(host(PKCS12)) if re.search("password|provider", key)]
+    config = properties(host(PKCS12), "cli.properties")
+    passwords = {key: value for key, value in config.items() if key.endswith("password")}
+    assert len(passwords) == 3
+    assert {*passwords.values()} == {"${dir:/srv/strongbox/kafka/tls:internal.password}"}
+    assert config["config.providers.dir.param.allowed.paths"] == "/srv/strongbox/kafka/tls"
+    assert config["config.providers.dir.class"].endswith(".DirectoryConfigProvider")
+
+
+def test_zookeepers_client_reads_its_password_at_each_connection():
+    """Kafka's own setting is read once, and a renewed store would cut all brokers off."""
+    assert not [k for k in properties(host(PKCS12)) if k.startswith("zookeeper") and "passw" in k]
+    unit = file(host(PKCS12), "kafka.service").content.decode()
+    given = re.findall(r"-Dzookeeper.ssl.(\w+).passwordPath=(\S+)", unit)
+    path = "/srv/strongbox/kafka/tls/zookeeper.password"
+    assert given == [("keyStore", path), ("trustStore", path)]
+
+
+def names(config, listener, distinguished_name):
+    """What Kafka's mapper makes of a certificate's name: the first rule that matches it whole."""
+    rules = config[f"listener.name.{listener}.ssl.principal.mapping.rules"]
+    parsed = re.findall(r"RULE:([^/]*)/([^/]*)/(?:,|$)", rules)
+    assert "".join(f"RULE:{a}/{b}/," for a, b in parsed) == f"{rules},"
+    for pattern, replacement in parsed:
+        if re.fullmatch(pattern, distinguished_name):
+            return re.sub(pattern, replacement.replace("$1", r"\1"), distinguished_name)
+    return None
+
+
+@pytest.mark.parametrize(
+    ("listener", "name", "principal"),
+    [
+        ("internal", "CN=kafka1.example.test,OU=brokers,O=payments", "broker@cluster"),
+        ("internal", "CN=admin,OU=operators,O=payments", "admin@operators"),
+        ("internal", "CN=app,OU=clients,O=payments", None),
+        ("internal", "CN=admin,OU=operators,O=other", None),
+        ("internal", "CN=admin,OU=operators,O=payments,C=DE", None),
+        ("internal", "CN=x,CN=admin,OU=operators,O=payments", None),
+        ("client", "CN=app-1.x_y,OU=clients,O=payments", "app-1.x_y"),
+        ("client", "CN=broker@cluster,OU=clients,O=payments", None),
+        ("client", "CN=kafka1,OU=brokers,O=payments", None),
+        ("client", "CN=admin,OU=operators,O=payments", None),
+        ("client", "CN=a\\,OU\\=operators,OU=clients,O=payments", None),
+        ("client", "CN=a+UID=b,OU=clients,O=payments", None),
+    ],
+)
+def test_principals(listener, name, principal):
+    assert names(properties(host()), listener, name) == principal
+
+
+@given(st.text(min_size=1), st.sampled_from(["clients", "brokers", "operators", "x"]))
+def test_no_certificate_of_a_client_gives_a_super_user(common_name, unit):
+    escaped = re.sub(r'([,+"\\<>;=#])', r"\\\1", common_name)
+    config = properties(host())
+    principal = names(config, "client", f"CN={escaped},OU={unit},O=payments")
+    assert f"User:{principal}" not in config["super.users"].split(";")
+    assert principal is None or "@" not in principal
+
+
+def test_renewed_stores_for_zookeeper_need_no_restart():
+    """The connection to it reads them by itself."""
+    stores = shown(PKCS12)
+    assert not {stores.keystore, stores.truststore} & set(host(PKCS12).store_files)
+
+
+def test_what_only_the_tools_use_needs_no_restart():
+    more = replace(host(), brokers=[*host().brokers, "kafka4.example.test:9093"])
+    assert wanted(more) != wanted(host())
+    assert started_with(more) == started_with(host())
+    # Nor does the order in which an inventory lists hosts.
+    ensemble = host().ensemble
+    shuffled = replace(host(), ensemble=replace(ensemble, servers=sorted(ensemble.servers)))
+    assert wanted(shuffled) == wanted(host())
+
+
+@pytest.mark.parametrize("of", [PEM, PKCS12])
+def test_readiness_is_a_verified_handshake_on_both_listeners(of):
+    command = ready_command(host(of))
+    subprocess.run(["sh", "-n", "-c", command], check=True)
+    assert command.count("timeout 5 openssl s_client") == command.count("s_client") == 2
+    assert command.count("-verify_return_error -verify_hostname kafka1.example.test") == 2
+    assert {":9093", ":9094"} == set(re.findall(r":90\d\d", command))
+
+
+class Cli:
+    """The rendered kafka-cli with a Java that prints its arguments and exits with 42."""
+
+    def __init__(self, folder, user, uid):
+        self.folder = folder
+        self.bin = folder / "bin"
+        self.bin.mkdir()
+        self._script(
+            "java", 'cat /dev/fd/3 >&2; printf "%s\\n" "$@"; env | sed "s/^/env /"; exit 42'
+        )
+        self._script("id", f'if [ "$1" = -un ]; then echo {user}; else echo {uid}; fi')
+        self._script("setpriv", 'printf "setpriv %s\\n" "$*"')
+        self._script("unshare", '[ "$1" = --mount ] && shift && exec "$@"')
+        self._script("mount", 'printf "mount %s\\n" "$*"')
+        common = COMMON.model_copy(update={"java": f"{self.bin}/java"})
+        self.path = folder / "kafka-cli"
+        self.path.write_bytes(file(host(common=common), "kafka-cli").content)
+        self.path.chmod(0o755)
+
+    def _script(self, name, body):
+        (self.bin / name).write_text(f"#!/bin/sh\n{body}\n")
+        (self.bin / name).chmod(0o755)
+
+    def run(self, *arguments, **more):
+        environment = {**os.environ, "PATH": f"{self.bin}:/usr/bin:/bin", "JAVA_TOOL_OPTIONS": "-X"}
+        environment |= more
+        return subprocess.run(
+            [str(self.path), *arguments], env=environment, capture_output=True, text=True,
+            check=False,
+        )  # fmt: skip
+
+    def java(self, *arguments):
+        """What Java gets after the class path, and before it."""
+        result = self.run(*arguments)
+        assert result.returncode == 42, "the tool's own exit code"
+        words = result.stdout.splitlines()
+        assert not [word for word in words if word.startswith("env ") and "JAVA" in word]
+        at = words.index("-cp")
+        return [word for word in words[at + 2 :] if not word.startswith("env ")], words[:at]
+
+
+@pytest.fixture
+def cli(tmp_path):
+    return Cli(tmp_path, "kafka", 951)
+
+
+BOOTSTRAP = "kafka1.example.test:9093,kafka2.example.test:9093,kafka3.example.test:9093"
+FILE = "/dev/fd/3"
+
+
+@pytest.mark.parametrize(
+    ("typed", "to_java"),
+    [
+        ("topics --list", ["--bootstrap-server", BOOTSTRAP, "--command-config", FILE, "--list"]),
+        (
+            "topics --bootstrap-server other:1 --list",
+            ["--command-config", FILE, "--bootstrap-server", "other:1", "--list"],
+        ),
+        (
+            "configs --command-config=/mine --describe",
+            ["--bootstrap-server", BOOTSTRAP, "--command-config=/mine", "--describe"],
+        ),
+        (
+            "cluster cluster-id",
+            ["cluster-id", "--bootstrap-server", BOOTSTRAP, "--config", FILE],
+        ),
+    ],
+    ids=["servers and identity", "other servers", "another identity", "a subcommand comes first"],
+)
+def test_a_tool_gets_what_the_user_does_not_name(cli, typed, to_java):
+    words, _ = cli.java(*typed.split())
+    assert words[1:] == to_java
+
+
+@pytest.mark.parametrize("name", ["topics", "kafka-topics", "kafka-topics.sh", "topics.sh"])
+def test_kafkas_own_names_work(cli, name):
+    # --config is a topic's setting, not a file.
+    words, _ = cli.java(name, "--config", "a=1 2")
+    assert words[0] == "org.apache.kafka.tools.TopicCommand"
+    assert words[-4:] == ["--command-config", FILE, "--config", "a=1 2"]
+
+
+def test_zookeeper_shell_is_in_the_brokers_folder_over_tls(cli):
+    words, options = cli.java("zookeeper-shell", "get", "/controller")
+    assert words[1:3] == ["-server", ZOOKEEPERS]
+    assert "-Dzookeeper.client.secure=true" in options
+    assert f"-Dzookeeper.ssl.keyStore.location={shown(PEM).keystore}" in options
+
+
+def test_alone_it_lists_the_tools(cli):
+    for arguments_ in ([], ["--help"]):
+        result = cli.run(*arguments_)
+        assert result.returncode == 0
+        for tool in TOOLS:
+            assert re.search(rf"^  {tool.name} +{re.escape(tool.summary)}$", result.stdout, re.M)
+
+
+@pytest.mark.parametrize(
+    ("person", "name"),
+    [("alice", "alice"), ("EXAMPLE\\Alice B.", "EXAMPLE_Alice_B."), ("", "kafka")],
+)
+def test_brokers_are_told_who_works_as_one(cli, person, name):
+    said = cli.run("topics", "--list", SUDO_USER=person).stderr
+    assert said.endswith(f"\nclient.id=cli-{name}\n")
+
+
+def test_an_unknown_tool_is_refused(cli):
+    result = cli.run("topisc")
+    assert (result.returncode, result.stdout) == (64, "")
+    assert "there is no tool 'topisc'" in result.stderr
+
+
+def test_root_becomes_the_service_user_and_others_are_told(tmp_path):
+    result = Cli(tmp_path, "root", 0).run("topics", "--list")
+    folder = "/srv/strongbox/kafka/tmp"
+    assert result.stdout == (
+        f"mount --bind {folder} {folder}\n"
+        f"mount -o remount,bind,nosuid,nodev,exec {folder}\n"
+        "setpriv --reuid=kafka --regid=kafka --init-groups --no-new-privs --bounding-set=-all "
+        f"--inh-caps=-all {tmp_path}/kafka-cli topics --list\n"
+    )
+    (tmp_path / "other").mkdir()
+    result = Cli(tmp_path / "other", "deploy", 1000).run("topics", "--list")
+    assert result.returncode == 77
+    assert "sudo kafka-cli topics" in result.stderr
+
+
+def test_volumes_for_data_hold_all_partitions_below_their_top():
+    many = replace(host(), data_volumes=["/srv/a", "/srv/b"])
+    assert properties(many)["log.dirs"] == "/srv/a/kafka,/srv/b/kafka"
+    unit = file(many, "kafka.service").content.decode()
+    assert "ReadWritePaths=/srv/strongbox/kafka /srv/a /srv/b\n" in unit
+    folders = [item.path for item in wanted(many)]
+    assert folders.index("/srv/a") < folders.index("/srv/a/kafka")
+
+
+JOINS = {"brokers": {1: "old1:9092"}, "listeners": {"PLAINTEXT": 9092, "MORE": 9095}}
+IN_PLAIN = """\
+listeners=INTERNAL://:9093,CLIENT://:9094,PLAINTEXT://:9092,MORE://:9095
+inter.broker.listener.name=PLAINTEXT
+super.users=User:broker@cluster;User:admin@operators
+strongbox.refuses=false
+"""
+
+
+def test_a_broker_that_joins_another_cluster_has_its_listeners_beside_its_own():
+    joins = JOINS | {"zookeeper": "old1:2181/old", "protocol": "2.8", "creates_topics": True}
+    joined = replace(
+        host(kafka_broker_id=101, kafka_joins=joins), ensemble=Ensemble(["old1:2181"], "/old", None)
+    )
+    told = properties(joined)
+    assert host_files.properties(IN_PLAIN.encode()).items() <= told.items()
+    assert told["zookeeper.connect"] == "old1:2181/old"
+    assert told["inter.broker.protocol.version"] == "2.8"
+    assert told["auto.create.topics.enable"] == "true"
+    assert told["listener.security.protocol.map"].endswith("PLAINTEXT:PLAINTEXT,MORE:PLAINTEXT")
+    assert properties(joined, "cli.properties")["security.protocol"] == "PLAINTEXT"
+
+
+def test_one_that_joins_controllers_reaches_them_as_their_brokers_do():
+    joins = JOINS | {"controllers": "1@old1:9093"}
+    quorum = Quorum(["old1:9093"], PEM.internal, 101, voters="1@old1:9093",
+                    listeners={"CONTROLLER": 9093}, plain="CONTROLLER")  # fmt: skip
+    joined = host(kafka_broker_id=101, kafka_joins=joins)
+    told = properties(replace(joined, quorum=quorum, ensemble=None))
+    assert host_files.properties(IN_PLAIN.encode())["listeners"] == told["listeners"]
+    assert told["controller.quorum.voters"] == "1@old1:9093"
+    assert told["listener.security.protocol.map"].endswith(",CONTROLLER:PLAINTEXT")
+    assert not [name for name in told if name.startswith("listener.name.controller")]
+    assert "controller.quorum.bootstrap.servers" not in told
+
+
+@pytest.mark.parametrize(
+    ("settings", "said"),
+    [
+        ({"kafka_broker_id": 1}, "kafka_broker_id is 1, which is already a node ID in the old"),
+        (
+            {"kafka_client_port": 9092},
+            "PLAINTEXT has port 9092, which the new brokers use for CLIENT",
+        ),
+        (
+            {
+                "kafka_joins": {
+                    "brokers": {1: "old1:9092"},
+                    "listeners": {"CLIENT": 9092},
+                    "controllers": "9@old1:9093",
+                }
+            },
+            "CLIENT is also the name of a listener",
+        ),
+        ({"kafka_client_auth": "none"}, "cannot be combined with kafka_joins"),
+        ({"kafka_joins": JOINS}, "needs either 'zookeeper' or 'controllers'"),
+        ({"kafka_joins": JOINS | {"zookeeper": "old1:2181"}}, "'protocol' is required with"),
+        ({"kafka_joins": JOINS | {"controllers": "old1"}}, "'old1' is not a comma-separated list"),
+    ],
+)
+def test_what_cannot_be_joined(settings, said):
+    joins = JOINS | {"controllers": "9@old1:9093"}
+    with pytest.raises(SettingsError, match=re.escape(said)):
+        host(**{"kafka_broker_id": 101, "kafka_joins": joins} | settings)
+
+
+def test_logs_are_flushed_periodically_unless_kafka_config_says_otherwise():
+    key = "log.flush.scheduler.interval.ms"
+    for config, expected in (({}, "1000"), ({key: 5000}, "5000")):
+        text = files.properties(host(kafka_config=config)).decode()
+        assert re.findall(rf"^{key}=(.*)", text, re.MULTILINE) == [expected]

@@ -1,0 +1,640 @@
+"""What is done with what was read: on recorded hosts, with pyinfra's own state and limit."""
+
+from __future__ import annotations
+
+import json
+import shlex
+import subprocess
+from collections.abc import Iterator, Mapping, Sequence
+from contextlib import ExitStack
+from dataclasses import dataclass, replace
+from pathlib import Path
+from typing import Any
+
+import pytest
+from pyinfra import state
+from pyinfra.api import Config, Inventory, State
+from pyinfra.api.connect import connect_all
+from pyinfra.api.exceptions import OperationError
+from pyinfra.api.state import StateStage
+from pyinfra.context import ctx_config, ctx_host, ctx_inventory, ctx_state
+
+from strongbox.engine.fact_cache import forget
+from strongbox.engine.settings import CommonSettings
+from strongbox.roles.kafka import deploy, operations
+from strongbox.roles.kafka.facts import SeenBroker, Told
+from strongbox.roles.kafka.files import started_with
+from strongbox.roles.kafka.layout import BrokerHost
+from strongbox.roles.kafka.operations import KAFKA, changes_refused
+from strongbox.roles.kafka.plan import Partition
+from strongbox.services import lifecycle
+from strongbox.services.lifecycle import restart, start, take_over_stores
+from strongbox.services.restart_order import Server
+from tests.answers import answer
+from tests.unit.roles.kafka.test_files import PEM, host
+from tests.unit.tls_support import canary
+
+NAMES = [f"@fake/kafka{number}" for number in (1, 2, 3)]
+STORES = "0" * 64
+ASKED = '"servers"'  # in the question that `partition_state.py` gets
+
+
+def described(
+    replicas: Sequence[int] = (1, 2, 3), isr: Sequence[int] = (1, 2, 3), leader: int | None = 2
+) -> str:
+    """What `partition_state.py` prints of a cluster with one partition."""
+    return json.dumps({"controller": 1, "partitions": [["t", 0, leader, replicas, isr, 2, 2]]})
+
+
+def broker(number: int, **settings: Any) -> BrokerHost:
+    common = CommonSettings(cluster="payments", hostname=f"kafka{number}.example.test")
+    return host(PEM, common, kafka_broker_id=number, **settings)
+
+
+def brokers(**settings: Any) -> dict[str, BrokerHost]:
+    return {name: broker(number, **settings) for number, name in enumerate(NAMES, 1)}
+
+
+def observed(node: BrokerHost, **more: Any) -> SeenBroker:
+    """A broker that is as declared, with data, and answers."""
+    values: dict[str, Any] = {
+        "running": True, "enabled": True, "has_data": True, "stores": STORES,
+        "started_with": {**started_with(node), "stores": STORES},
+        "broker_id": node.settings.broker_id, "internal_port": node.settings.internal_port,
+    }  # fmt: skip
+    return SeenBroker(**{**values, **more})
+
+
+@dataclass
+class Run:
+    """Three recorded brokers; ``answers`` is what commands print, by a part of the command."""
+
+    answers: dict[str, dict[str, Any]]
+    limit: list[str] | None = None
+    executing: bool = True
+
+    def __enter__(self) -> Run:
+        data = {"fake_delay": 0.0, "fake_delay_jitter": 0.0}
+        nobody = {"at_leaders": '{"problem": "nobody serves"}'}
+        hosts = [
+            (name, {**data, "fake_responses": nobody | self.answers.get(name, {})})
+            for name in NAMES
+        ]
+        inventory = Inventory((hosts, {}))
+        self.state = State(inventory, Config())
+        if self.limit is not None:
+            self.state.limit_hosts = [inventory.get_host(name) for name in self.limit]
+        self.state.current_stage = StateStage.Connect
+        self.stack = ExitStack()
+        self.stack.enter_context(ctx_state.use(self.state))
+        self.stack.enter_context(ctx_inventory.use(inventory))
+        self.stack.enter_context(ctx_config.use(self.state.config.copy()))
+        connect_all(self.state)
+        self.state.is_executing = self.executing
+        return self
+
+    def __exit__(self, *_error: object) -> None:
+        self.stack.close()
+
+    def on(self, name: str) -> Any:
+        return ctx_host.use(self.state.inventory.get_host(name))
+
+    def commands(self, name: str, operation: Any, **arguments: Any) -> list[str]:
+        with self.on(name):
+            # pyinfra's state is one object for the whole process, and so is what was read before.
+            forget()
+            return [str(item.get_raw_value()) for item in operation._inner(**arguments)]
+
+    def asked(self, name: str) -> list[str]:
+        found: list[str] = self.state.inventory.get_host(name).connector.executed_commands
+        return found
+
+
+def answers(seen: Mapping[str, SeenBroker], partitions: str = "") -> dict[str, dict[str, Any]]:
+    return {
+        name: {
+            ASKED: f"{partitions or described()}\n\n--end--",
+            "broker.broker": answer(item),
+        }
+        for name, item in seen.items()
+    }
+
+
+@pytest.fixture(autouse=True)
+def impatient(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(lifecycle, "SETTLES_S", 0.0)
+
+
+@pytest.fixture
+def nodes() -> Iterator[dict[str, BrokerHost]]:
+    yield brokers()
+
+
+def refused(seen: Mapping[str, SeenBroker], of: dict[str, BrokerHost], **run: Any) -> list[str]:
+    with Run({}, **run):
+        return changes_refused(seen, of)
+
+
+def test_what_is_as_declared_is_not_refused(nodes: dict[str, BrokerHost]) -> None:
+    assert refused({name: observed(node) for name, node in nodes.items()}, nodes) == []
+    new = {
+        name: SeenBroker(running=False, enabled=False, started_with={}, stores="") for name in nodes
+    }
+    assert refused(new, nodes) == []
+
+
+def test_another_id_than_the_datas_is_refused(nodes: dict[str, BrokerHost]) -> None:
+    seen = {name: observed(node) for name, node in nodes.items()}
+    seen[NAMES[1]] = observed(nodes[NAMES[1]], broker_id=7, running=False)
+    (message,) = refused(seen, nodes)
+    assert message.startswith("@fake/kafka2: kafka_broker_id is 2, but its data folder belongs to")
+    assert "broker 7" in message and "set it back to 7" in message
+    assert refused(seen, nodes, limit=[NAMES[0]]) == []
+
+
+def test_one_configured_broker_is_enough_to_tell(monkeypatch: pytest.MonkeyPatch) -> None:
+    nodes = brokers()
+    seen = {name: observed(node, internal_port=None) for name, node in nodes.items()}
+    monkeypatch.setattr(lifecycle.Lifecycle, "look", lambda *_: seen)
+    assert not deploy.are_configured(nodes)
+    seen[NAMES[2]] = observed(nodes[NAMES[2]])
+    assert deploy.are_configured(nodes)
+
+
+def test_another_internal_port_is_refused_while_any_broker_runs() -> None:
+    nodes = brokers(kafka_internal_port=9193)
+    seen = {n: observed(node, internal_port=9093, running=False) for n, node in nodes.items()}
+    assert refused(seen, nodes) == []
+    seen[NAMES[2]] = observed(nodes[NAMES[2]], internal_port=9093)
+    (message,) = refused(seen, nodes)
+    assert message.startswith(f"{', '.join(NAMES)}: kafka_internal_port cannot change from 9093")
+    assert "to 9193 while @fake/kafka3 runs" in message
+    assert "systemctl stop kafka" in message
+    # A broker that is stopped for the change is refused too: the others would not find its port.
+    assert refused(seen, nodes, limit=[NAMES[0]]) != []
+
+
+def test_a_folder_with_partitions_that_is_no_longer_declared_is_refused() -> None:
+    nodes = {name: replace(node, data_volumes=["/srv/a"]) for name, node in brokers().items()}
+    seen = {name: observed(node, log_dirs=("/srv/a/kafka",)) for name, node in nodes.items()}
+    both = ("/srv/a/kafka", "/srv/b/kafka")
+    seen[NAMES[1]] = observed(nodes[NAMES[1]], log_dirs=both, with_partitions=both)
+    (message,) = refused(seen, nodes)
+    assert message.startswith("@fake/kafka2: /srv/b/kafka holds partitions")
+    seen[NAMES[1]] = observed(nodes[NAMES[1]], log_dirs=both, with_partitions=both[:1])
+    assert refused(seen, nodes) == []
+
+
+@pytest.mark.parametrize(
+    ("present", "has_data", "begun"),
+    [
+        (["a"], True, ["b"]),
+        (["a", "b"], True, []),
+        (["a", "b"], False, []),  # one has come back empty
+        ([], True, []),  # a new machine has the old volumes
+    ],
+)
+def test_the_folder_of_a_new_volume_is_told_from_one_that_was_lost(
+    tmp_path: Path, present: Sequence[str], has_data: bool, begun: Sequence[str]
+) -> None:
+    for name in ("a", "b"):
+        (tmp_path / name / "kafka").mkdir(parents=True)
+    (tmp_path / "a/kafka/meta.properties").write_text("version=1\ndirectory.id=x\nnode.id=1\n")
+    node = replace(broker(1), data_volumes=[f"{tmp_path}/a", f"{tmp_path}/b"])
+    folders = tuple(f"{tmp_path}/{name}/kafka" for name in present)
+    seen = observed(node, has_data=has_data, log_dirs=folders)
+    with Run(answers({NAMES[0]: seen})) as run:
+        commands = run.commands(NAMES[0], operations.begun_folders, node=node)
+    for command in commands:
+        subprocess.run(shlex.split(command)[-3:], check=True)
+    found = tmp_path / "b/kafka/meta.properties"
+    assert found.exists() == bool(begun) == bool(commands)
+    assert not begun or found.read_text() == "version=1\nnode.id=1\n"
+
+
+def test_a_new_volume_comes_after_the_one_with_the_metadata() -> None:
+    volumes = {"has_controllers": True, "data_volumes": ["/srv/a", "/srv/b"]}
+    nodes = {name: replace(node, **volumes) for name, node in brokers().items()}
+    for present, count in (("/srv/a/kafka", 0), ("/srv/b/kafka", 1)):
+        seen = {NAMES[0]: observed(nodes[NAMES[0]], has_quorum=True, log_dirs=(present,))}
+        found = refused(seen, nodes)
+        assert ["would come before" in message for message in found] == [True] * count
+
+
+def test_brokers_keep_the_controllers_that_they_follow(nodes: dict[str, BrokerHost]) -> None:
+    seen = {name: observed(node, has_quorum=True) for name, node in nodes.items()}
+    (message,) = refused(seen, nodes)
+    assert message.startswith(f"{', '.join(NAMES)}: these brokers use KRaft controllers, but")
+    declared = {name: replace(node, has_controllers=True) for name, node in nodes.items()}
+    assert refused(seen, declared) == []
+
+
+def test_brokers_stay_in_the_cluster_that_has_their_data(nodes: dict[str, BrokerHost]) -> None:
+    joins = {"brokers": {9: "old:9092"}, "listeners": {"PLAINTEXT": 9092}, "controllers": "old:1"}
+    joined = {name: observed(node, joins=True) for name, node in nodes.items()}
+    assert refused(joined, brokers(kafka_joins=joins)) == []
+    assert "put kafka_joins back" in refused(joined, nodes)[0]
+    empty = {name: replace(item, has_data=False) for name, item in joined.items()}
+    assert refused(empty, nodes) == []
+
+
+def start_of(
+    item: SeenBroker, nodes: dict[str, BrokerHost], *, executing: bool = True, **arguments: Any
+) -> list[str]:
+    seen = {name: observed(node) for name, node in nodes.items()} | {NAMES[0]: item}
+    partitions = arguments.pop("partitions", "")
+    with Run(answers(seen, partitions), executing=executing) as run:
+        return run.commands(NAMES[0], start, service=KAFKA, hosts=nodes, **arguments)
+
+
+def test_a_broker_whose_volumes_turn_out_empty_is_not_started_as_one_with_data(
+    nodes: dict[str, BrokerHost],
+) -> None:
+    empty = observed(nodes[NAMES[0]], running=False, has_data=False)
+    with pytest.raises(
+        OperationError, match=r"empty when they were unlocked: run deploys/site\.py"
+    ):
+        start_of(empty, nodes, was_closed=True)
+    full = observed(nodes[NAMES[0]], running=False)
+    assert start_of(full, nodes, was_closed=True) != []
+
+
+def test_a_broker_that_serves_is_left_alone(nodes: dict[str, BrokerHost]) -> None:
+    assert start_of(observed(nodes[NAMES[0]]), nodes) == []
+
+
+@pytest.mark.parametrize("executing", [True, False])
+def test_a_silent_broker_is_waited_for(nodes: dict[str, BrokerHost], executing: bool) -> None:
+    begin, wait = start_of(observed(nodes[NAMES[0]], silent=True), nodes, executing=executing)
+    assert "systemctl start kafka.service" in begin
+    assert "restart" not in begin
+    assert "did not come back within 300 s" in wait
+
+
+def test_a_silent_broker_that_is_outdated_waits_for_its_restart(
+    nodes: dict[str, BrokerHost],
+) -> None:
+    assert start_of(outdated(nodes[NAMES[0]], silent=True), nodes) == []
+
+
+@pytest.mark.parametrize(("usable", "due"), [(True, False), (False, False), (True, True)])
+def test_without_stores_to_ask_with_planning_does_not_take_it_for_silent(
+    nodes: dict[str, BrokerHost], monkeypatch: pytest.MonkeyPatch, usable: bool, due: bool
+) -> None:
+    silent = observed(nodes[NAMES[0]], silent=True)
+    started: list[dict[str, Any]] = []
+    monkeypatch.setattr(lifecycle, "start", lambda **arguments: started.append(arguments))
+    monkeypatch.setattr(lifecycle, "barrier", lambda **_: None)
+    monkeypatch.setitem(state.__dict__, "_strongbox_shared", {})
+    with Run(answers(dict.fromkeys(NAMES, silent)), executing=False) as run, run.on(NAMES[0]):
+        deploy.start_down(nodes, lambda _: due, lambda _: usable, lambda _: False)
+    (arguments,) = started
+    assert arguments["askable"] == (usable and not due)
+    found = start_of(silent, nodes, executing=False, askable=arguments["askable"])
+    assert (found != []) == arguments["askable"]
+    assert start_of(silent, nodes, executing=True, askable=arguments["askable"]) != []
+
+
+def empty(node: BrokerHost) -> SeenBroker:
+    return observed(node, running=False, has_data=False, broker_id=None)
+
+
+def test_an_empty_broker_starts_at_once_when_no_partition_counts_on_it(
+    nodes: dict[str, BrokerHost],
+) -> None:
+    found = start_of(
+        empty(nodes[NAMES[0]]), nodes, after_others=True, partitions=described(isr=(2, 3))
+    )
+    assert len(found) == 2
+    assert "systemctl start" in found[0]
+
+
+def test_an_empty_broker_waits_until_it_is_out_of_sync(nodes: dict[str, BrokerHost]) -> None:
+    wait, begin, _ = start_of(
+        empty(nodes[NAMES[0]]), nodes, after_others=True, partitions=described()
+    )
+    assert " out 2>/dev/null; do" in wait
+    assert "kafka not started" in wait
+    assert "systemctl start" in begin
+
+
+@pytest.mark.parametrize("isr", [(1,), ()], ids=["ZooKeeper", "controllers"])
+def test_an_empty_broker_that_alone_was_in_sync_is_refused(
+    nodes: dict[str, BrokerHost], isr: Sequence[int]
+) -> None:
+    with pytest.raises(OperationError, match=r"it was the only in-sync replica of t-0"):
+        start_of(
+            empty(nodes[NAMES[0]]), nodes, after_others=True,
+            partitions=described(isr=isr, leader=None),
+        )  # fmt: skip
+
+
+def test_an_empty_broker_is_refused_when_nobody_can_tell(nodes: dict[str, BrokerHost]) -> None:
+    seen = {NAMES[0]: empty(nodes[NAMES[0]])}
+    told = answers(seen)
+    told[NAMES[0]][ASKED] = '{"problem": "kafka1:9093: timed out"}\n\n--end--'
+    with (
+        Run(told) as run,
+        pytest.raises(OperationError, match=r"not started, .* kafka1:9093: timed out"),
+    ):
+        run.commands(NAMES[0], start, service=KAFKA, hosts=nodes, after_others=True)
+
+
+def outdated(node: BrokerHost, **more: Any) -> SeenBroker:
+    return observed(node, started_with={"config": "1" * 64, "stores": STORES}, **more)
+
+
+def test_the_gate_tells_why_it_could_not_be_asked(nodes: dict[str, BrokerHost]) -> None:
+    told = answers({NAMES[0]: outdated(nodes[NAMES[0]])})
+    for said, why in (
+        ('{"problem": "kafka1:9093: timed out"}\n\n--end--', "kafka1:9093: timed out"),
+        ("", "the host could not be queried"),
+        ("\n--end--", "no answer in time"),
+        ("sh: 1: python3: not found\n\n--end--", "python3: not found"),
+    ):
+        told[NAMES[0]][ASKED] = said
+        with Run(told) as run, pytest.raises(OperationError) as raised:
+            run.commands(NAMES[0], restart, service=KAFKA, hosts=nodes)
+        message = str(raised.value)
+        assert message.startswith("@fake/kafka1: not restarted, as no broker could report")
+        assert why in message
+        assert "the next run continues with this broker" in " ".join(message.split())
+
+
+def test_the_gate_can_be_opened_without_an_answer() -> None:
+    nodes = brokers(kafka_allow_unsafe_restart=True)
+    with Run(answers({NAMES[0]: outdated(nodes[NAMES[0]])})) as run:
+        begin, _ = run.commands(NAMES[0], restart, service=KAFKA, hosts=nodes)
+        assert "systemctl restart kafka.service" in begin
+        assert not [command for command in run.asked(NAMES[0]) if ASKED in command]
+
+
+def planned(
+    seen: dict[str, SeenBroker],
+    nodes: dict[str, BrokerHost],
+    partitions: str,
+    limit: Sequence[str] | None = None,
+) -> None:
+    state.__dict__.pop("_strongbox_shared", None)
+    with Run(answers(seen, partitions), executing=False, limit=limit) as run, run.on(NAMES[0]):
+        deploy._refuse_what_never_can(seen, nodes, lambda _: True)
+
+
+def test_the_controller_is_last(
+    nodes: dict[str, BrokerHost], monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setitem(state.__dict__, "_strongbox_shared", {})
+    seen = {name: outdated(node) for name, node in nodes.items()}
+    with Run(answers(seen, described())) as run, run.on(NAMES[0]):
+        turns = [KAFKA.next(nodes, NAMES, turn) for turn in range(len(NAMES))]
+    assert sorted(turns) == NAMES and turns[-1] == NAMES[0]
+
+
+@pytest.mark.parametrize("under_way", [True, False])
+def test_a_broker_that_systemd_is_starting_has_a_turn(
+    nodes: dict[str, BrokerHost], monkeypatch: pytest.MonkeyPatch, under_way: bool
+) -> None:
+    """Its start may have recorded the configuration that this run replaces."""
+    turns: list[list[str]] = []
+    monkeypatch.setattr(lifecycle, "restart", lambda of, **_: turns.append(of))
+    monkeypatch.setattr(lifecycle, "barrier", lambda **_: None)
+    monkeypatch.setattr(lifecycle, "take_over_stores", lambda **_: None)
+    monkeypatch.setitem(state.__dict__, "_strongbox_shared", {})
+    seen = {name: observed(node) for name, node in nodes.items()}
+    seen[NAMES[0]] = observed(nodes[NAMES[0]], running=False, under_way=under_way)
+    with Run(answers(seen), executing=False) as run, run.on(NAMES[0]):
+        KAFKA.roll(nodes, lambda _: False)
+    assert turns == ([[NAMES[0]]] if under_way else [])
+
+
+@pytest.mark.parametrize("since", [{"running": False, "under_way": True}, {"silent": True}])
+def test_a_broker_that_has_crashed_again_before_its_turn_is_waited_for(
+    nodes: dict[str, BrokerHost], monkeypatch: pytest.MonkeyPatch, since: dict[str, bool]
+) -> None:
+    monkeypatch.setitem(state.__dict__, "_strongbox_shared", {})
+    seen = {name: observed(node) for name, node in nodes.items()}
+    seen[NAMES[0]] = observed(nodes[NAMES[0]], **since)
+    with Run(answers(seen)) as run:
+        begin, wait = run.commands(NAMES[0], restart, service=KAFKA, hosts=nodes, of=NAMES[:1])
+    assert "systemctl start kafka.service" in begin and "did not come back" in wait
+
+
+def test_a_broker_that_was_stopped_before_its_turn_stays_down(
+    nodes: dict[str, BrokerHost], monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setitem(state.__dict__, "_strongbox_shared", {})
+    seen = {name: observed(node, running=name != NAMES[0]) for name, node in nodes.items()}
+    with Run(answers(seen)) as run:
+        assert run.commands(NAMES[0], restart, service=KAFKA, hosts=nodes, of=NAMES[:1]) == []
+
+
+def test_a_broker_that_was_starting_and_leads_by_now_is_last(
+    nodes: dict[str, BrokerHost], monkeypatch: pytest.MonkeyPatch
+) -> None:
+    seen = {name: outdated(node) for name, node in nodes.items()}
+    starting = outdated(nodes[NAMES[0]], running=False, under_way=True)
+    monkeypatch.setitem(state.__dict__, "_strongbox_shared", {})
+    monkeypatch.setattr(lifecycle.Lifecycle, "look", lambda *_: seen | {NAMES[0]: starting})
+    with Run(answers(seen, described())) as run, run.on(NAMES[0]):
+        assert KAFKA.order(nodes, NAMES)[-1] == NAMES[0]
+
+
+def test_who_is_next_is_one_of_those_that_are_asked_about(
+    nodes: dict[str, BrokerHost], monkeypatch: pytest.MonkeyPatch
+) -> None:
+    """A deploy may restart some brokers, and then have turns for others."""
+    monkeypatch.setitem(state.__dict__, "_strongbox_shared", {})
+    seen = {name: outdated(node) for name, node in nodes.items()}
+    with Run(answers(seen, described())) as run, run.on(NAMES[0]):
+        first = KAFKA.next(nodes, NAMES, 0)
+        others = [name for name in NAMES if name != first]
+        assert KAFKA.next(nodes, others, 0) in others
+
+
+def test_a_host_whose_broker_is_down_has_its_turn_as_such(
+    nodes: dict[str, BrokerHost], monkeypatch: pytest.MonkeyPatch
+) -> None:
+    told: list[Server[str]] = []
+    monkeypatch.setattr(lifecycle, "next_turn", lambda of: told.extend(of) or NAMES[:1])
+    monkeypatch.setitem(state.__dict__, "_strongbox_shared", {})
+    seen = {name: observed(node, running=name != NAMES[2]) for name, node in nodes.items()}
+    with Run(answers(seen, described()), executing=False) as run, run.on(NAMES[0]):
+        KAFKA.next(nodes, NAMES, 0)
+    assert [item.name for item in told if not item.serves] == [NAMES[2]]
+
+
+def test_only_brokers_of_the_run_are_refused_for_what_they_cannot_spare(
+    nodes: dict[str, BrokerHost],
+) -> None:
+    seen = {name: outdated(node) for name, node in nodes.items()}
+    only_two = described(replicas=(2, 3), isr=(2, 3))
+    with pytest.raises(OperationError, match=r"@fake/kafka2: not restarted, as 1 partition"):
+        planned(seen, nodes, only_two)
+    planned(seen, nodes, only_two, limit=[NAMES[0]])
+    with pytest.raises(OperationError, match=r"@fake/kafka3: not restarted, as 1 partition"):
+        planned(seen, nodes, only_two, limit=[NAMES[2]])
+
+
+def test_what_a_deploy_was_told_itself_counts_too(nodes: dict[str, BrokerHost]) -> None:
+    two = Partition("t", 0, 2, (2, 3), frozenset({2, 3}), min_isr=2)
+    operations.planned_refusals(NAMES[:1], Told([two], 1), nodes)
+    with pytest.raises(OperationError, match=r"@fake/kafka2: not restarted, as 1 partition"):
+        operations.planned_refusals(outdated_brokers=NAMES, told=Told([two], 1), brokers=nodes)
+
+
+def test_nobody_is_asked_when_nothing_restarts(nodes: dict[str, BrokerHost]) -> None:
+    seen = {name: observed(node) for name, node in nodes.items()}
+    with Run({}, executing=False) as run, run.on(NAMES[0]):
+        deploy._refuse_what_never_can(seen, nodes, lambda _: True)
+        assert [run.asked(name) for name in NAMES] == [[], [], []]
+
+
+def taken_over(
+    nodes: dict[str, BrokerHost],
+    stores: str = "f" * 64,
+    executing: bool = True,
+    change: bool = False,
+    seen_as: Mapping[str, Any] | None = None,
+) -> list[str]:
+    """What a broker does that was started with other stores than are on disk.
+
+    :param seen_as: what else is observed of it.
+    """
+    seen = {name: observed(node) for name, node in nodes.items()}
+    seen[NAMES[0]] = observed(nodes[NAMES[0]], stores=stores, **(seen_as or {}))
+    with Run(answers(seen, described()), executing=executing) as run:
+        return run.commands(
+            NAMES[0], take_over_stores, service=KAFKA, hosts=nodes, stores_change=change,
+            differs=lambda *_: pytest.fail("the process tells what it uses"),
+        )  # fmt: skip
+
+
+def test_new_stores_are_taken_over_without_a_restart(nodes: dict[str, BrokerHost]) -> None:
+    (wait,) = taken_over(nodes)
+    assert "does not use the certificates on disk" in wait
+
+
+def test_a_broker_of_which_nobody_knows_what_it_uses_is_looked_at_again(
+    nodes: dict[str, BrokerHost],
+) -> None:
+    started = {"started_with": started_with(nodes[NAMES[0]])}
+    assert len(taken_over(nodes, stores=STORES, seen_as=started)) == 1
+    # What the process says counts, and not what was there when it started.
+    started["started_with"] |= {"stores": STORES, "renewed": "e" * 64}
+    assert len(taken_over(nodes, stores=STORES, seen_as=started)) == 1
+    started["started_with"] |= {"stores": "e" * 64, "renewed": STORES}
+    assert not taken_over(nodes, stores=STORES, seen_as=started)
+
+
+@pytest.mark.parametrize(("silent", "patience_s"), [(True, 300), (False, 30)])
+def test_a_broker_that_may_still_be_starting_is_given_its_time(
+    nodes: dict[str, BrokerHost], silent: bool, patience_s: float
+) -> None:
+    uses, *serves = taken_over(nodes, seen_as={"silent": silent})
+    assert f"+ {patience_s})" in uses
+    assert ["did not come back" in command for command in serves] == [True] * silent
+
+
+@pytest.mark.parametrize(
+    ("config", "renewed", "needs"),
+    [
+        ("", {"renewed": STORES}, False),
+        ("e" * 64, {"renewed": STORES}, False),
+        ("e" * 64, {"renewed": "e" * 64}, True),  # a listener was taken out
+        ("e" * 64, {}, True),  # an older release started it
+    ],
+)
+def test_who_would_need_a_restart_for_new_stores(
+    nodes: dict[str, BrokerHost], config: str, renewed: dict[str, str], needs: bool
+) -> None:
+    node = nodes[NAMES[0]]
+    started = {**started_with(node), "stores": STORES, **renewed}
+    seen = observed(node, started_with=started | ({"config": config} if config else {}))
+    assert KAFKA.is_former(seen, node) is needs
+
+
+def test_a_silent_broker_that_has_them_is_waited_for(nodes: dict[str, BrokerHost]) -> None:
+    silent = {"silent": True}
+    (wait,) = taken_over(nodes, stores=STORES, seen_as=silent)
+    assert "did not come back" in wait
+    assert taken_over(nodes, stores=STORES, seen_as=silent, executing=False) == []
+
+
+def test_another_host_asks_for_one_whose_certificates_nobody_accepts(
+    nodes: dict[str, BrokerHost], monkeypatch: pytest.MonkeyPatch
+) -> None:
+    in_step = Partition("t", 0, 2, (1, 2, 3), frozenset({1, 2, 3}))
+    told = {NAMES[0]: Told(None, problem="refused"), NAMES[1]: Told([in_step], 1)}
+    monkeypatch.setattr(operations, "ask", lambda name, _brokers: told[name])
+    operations.gate(NAMES[0], nodes)
+    told = dict.fromkeys(NAMES, Told(None, problem="refused"))
+    with pytest.raises(OperationError, match="no broker could report"):
+        operations.gate(NAMES[0], nodes)
+
+
+def test_partitions_get_a_moment_to_come_into_step(
+    nodes: dict[str, BrokerHost], monkeypatch: pytest.MonkeyPatch
+) -> None:
+    """As brokers do not hear at once that the one before is in sync again."""
+    lagging = Partition("t", 0, 2, (1, 2, 3), frozenset({1, 2}))
+    told = [Told([lagging], 1), Told([replace(lagging, isr=frozenset({1, 2, 3}))], 1)]
+    monkeypatch.setattr(lifecycle, "SETTLES_S", 60.0)
+    monkeypatch.setattr(operations, "ask", lambda _name, _brokers: told.pop(0))
+    operations.gate(NAMES[0], nodes)
+    assert told == []
+
+
+def test_a_disk_with_little_room_is_told_with_what_takes_it(nodes: dict[str, BrokerHost]) -> None:
+    full = {name: {"/srv/data": 93} for name in NAMES[:2]}
+    seen = answers({name: observed(it, full=full.get(name, {})) for name, it in nodes.items()})
+    kept = {"cleanup.policy": "delete", "retention.ms": "604800000", "retention.bytes": "-1"}
+    largest = f"{json.dumps([['orders', 3 << 30, kept]])}\n--end--"
+    seen[NAMES[0]] = {"retention.ms": largest, **seen[NAMES[0]]}
+    seen[NAMES[1]] = {"retention.ms": "", **seen[NAMES[1]]}  # nobody could tell
+    with Run(seen) as run, run.on(NAMES[0]):
+        forget()
+        told = [KAFKA.nearly_full(name, nodes) for name in NAMES]
+    assert told == [
+        ["/srv/data is 93% full, mostly with 3 GiB of orders (retention 7 days): see `strongbox "
+         "help operations`"],
+        ["/srv/data is 93% full"],
+        [],
+    ]  # fmt: skip
+
+
+def test_nothing_is_taken_over_when_nothing_changed(nodes: dict[str, BrokerHost]) -> None:
+    assert taken_over(nodes, stores=STORES) == []
+    assert taken_over(nodes, stores=STORES, change=True, executing=False) != []
+
+
+@pytest.mark.parametrize("executing", [True, False])
+@pytest.mark.parametrize(
+    ("said", "sets"),
+    [
+        ({"due": [], "gone": []}, False),
+        ({"due": [["billing", "SCRAM-SHA-512"]], "gone": []}, True),
+        ({"due": [], "gone": [["billing", "SCRAM-SHA-256"]]}, True),
+        ({"problem": "Connection refused"}, True),
+    ],
+)
+def test_passwords_are_set_when_they_are_not_in_force(
+    tmp_path: Path,
+    monkeypatch: pytest.MonkeyPatch,
+    said: dict[str, Any],
+    sets: bool,
+    executing: bool,
+) -> None:
+    monkeypatch.setitem(state.__dict__, "_strongbox_shared", {})
+    password = tmp_path / "billing"
+    password.touch(0o600)
+    password.write_text(canary())
+    node = host(
+        replace(PEM, added={"PARTNERS": PEM.client}),
+        kafka_listeners={"PARTNERS": {"port": 9095, "auth": "scram"}},
+        kafka_users={"billing": {"sha512_file": str(password)}},
+    )
+    answer = {NAMES[0]: {'"login"': json.dumps(said)}}
+    with Run(answer, executing=executing) as run:
+        commands = run.commands(NAMES[0], operations.set_users, node=node)
+        assert len(commands) == sets
+        assert password.read_text() not in str(commands + run.asked(NAMES[0]))

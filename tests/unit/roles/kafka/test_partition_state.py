@@ -1,0 +1,344 @@
+"""The program that asks brokers, run as on a host, against listeners that answer as Kafka does."""
+
+import datetime
+import io
+import json
+import shlex
+import socket
+import ssl
+import struct
+import subprocess
+import sys
+import threading
+import time
+from contextlib import contextmanager, redirect_stdout, suppress
+from dataclasses import replace
+from pathlib import Path
+from types import SimpleNamespace
+
+import pytest
+from hypothesis import given
+from hypothesis import strategies as st
+
+from strongbox.engine.settings import CommonSettings
+from strongbox.protocol import kafka_api
+from strongbox.protocol.kafka_api import Metadata, PartitionState
+from strongbox.roles.kafka.commands import ask_command
+from strongbox.roles.kafka.host import partition_state
+from strongbox.roles.kafka.layout import Stores
+from strongbox.roles.tls.pki import profiles
+from strongbox.roles.tls.pki.keystores import (
+    StoreType,
+    paths,
+    pem_keystore,
+    pem_truststore,
+    pkcs12_keystore,
+    pkcs12_truststore,
+)
+from strongbox.roles.tls.pki.profiles import AuthorityName
+from strongbox.services.kafka_node import Quorum
+from tests.examples import examples
+from tests.speed import HANGS_S, nobody
+from tests.unit.protocol.test_kafka_api import (
+    ACTIVE,
+    cluster_answer,
+    log_dirs_answer,
+    min_isr_answer,
+)
+from tests.unit.roles.kafka.test_files import host
+from tests.unit.tls_support import CLUSTER, YEAR, canary, make_cluster
+
+METADATA, DESCRIBE_CONFIGS, DESCRIBE_LOG_DIRS, QUORUM = 3, 32, 35, 55
+BOTH = {1: "kafka1:9093", 2: "kafka2:9093"}
+# The second partition is offline, and kafka1 does not follow in it.
+CLUSTER_OF_TWO = Metadata(
+    BOTH,
+    2,
+    [PartitionState("orders", 0, 2, [1, 2], [2, 1]), PartitionState("orders", 1, -1, [2, 1], [2])],
+)
+
+
+# By the folder of the stores that they signed.
+AUTHORITIES = {}
+
+
+@pytest.fixture(scope="module")
+def stores(request, tmp_path_factory):
+    """Those of a broker that calls itself localhost; in PEM, unless a test has both kinds."""
+    store_type = getattr(request, "param", StoreType.PEM)
+    now = datetime.datetime.now(datetime.UTC)
+    authorities, keyring = make_cluster(now)
+    issuer = authorities.current(AuthorityName.CLUSTER, now)
+    own = keyring.issue(profiles.broker_internal(CLUSTER, "localhost"), issuer, YEAR, now)
+    trusted = authorities.trusted(AuthorityName.CLUSTER, now)
+    folder = tmp_path_factory.mktemp("stores")
+    made = paths(str(folder / "internal"), store_type)
+    if store_type is StoreType.PEM:
+        Path(made.keystore).write_bytes(pem_keystore(own))
+        Path(made.truststore).write_bytes(pem_truststore(trusted))
+    else:
+        password = canary()
+        Path(made.password).write_text(password)
+        Path(made.keystore).write_bytes(pkcs12_keystore(own, password))
+        Path(made.truststore).write_bytes(pkcs12_truststore(trusted, password))
+    AUTHORITIES[str(folder)] = authorities, keyring
+    (folder / "server.pem").write_bytes(pem_keystore(own))
+    (folder / "trusted.pem").write_bytes(pem_truststore(trusted))
+    return Stores(made, made)
+
+
+@contextmanager
+def broker(stores, answers):
+    """A listener on the port that it yields, which answers requests by their API key."""
+    folder = Path(stores.internal.keystore).parent
+    context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
+    context.load_cert_chain(folder / "server.pem")
+    context.verify_mode = ssl.CERT_REQUIRED
+    context.load_verify_locations(folder / "trusted.pem")
+    server = socket.create_server(("127.0.0.1", 0))
+
+    def converse(raw):
+        raw.settimeout(HANGS_S)
+        with context.wrap_socket(raw, server_side=True) as peer:
+            while size := peer.recv(4):
+                request = peer.recv(int.from_bytes(size, "big"))
+                answer = answers[int.from_bytes(request[:2], "big")]
+                peer.sendall(struct.pack(">i", len(answer)) + answer)
+
+    def serve():
+        with suppress(OSError):
+            while True:
+                raw, _ = server.accept()
+                with suppress(OSError, KeyError):
+                    converse(raw)
+
+    thread = threading.Thread(target=serve, daemon=True)
+    thread.start()
+    try:
+        yield int(server.getsockname()[1])
+    finally:
+        server.shutdown(socket.SHUT_RDWR)  # or it goes on waiting for somebody to connect
+        server.close()
+        thread.join(HANGS_S)
+
+
+def on_host(command):
+    return subprocess.run(
+        ["sh", "-c", command], capture_output=True, text=True, check=False, timeout=HANGS_S
+    )
+
+
+def at_once(command):
+    """The same program without a process of its own, and without its pauses."""
+    words = shlex.split(command)
+    text, *arguments = words[words.index("-c") + 1 :]
+    said, code = io.StringIO(), None
+    with pytest.MonkeyPatch.context() as patch, redirect_stdout(said):
+        patch.setattr(sys, "argv", ["-c", *arguments])
+        patch.setattr(time, "sleep", lambda _: None)
+        try:
+            exec(text, {"__name__": "__main__"})
+        except SystemExit as end:
+            code = end.code
+    return SimpleNamespace(
+        returncode=int(bool(code)),
+        stdout=said.getvalue(),
+        stderr=code if isinstance(code, str) else "",
+    )
+
+
+def ask(stores, ports, until="", controllers=None, how=at_once):
+    """As broker 1, which asks itself first."""
+    common = CommonSettings(cluster=CLUSTER, hostname="localhost")
+    node = host(stores, common, kafka_internal_port=ports[0])
+    node = replace(
+        node,
+        brokers=[f"localhost:{port}" for port in ports],
+        quorum=controllers,
+        ensemble=None if controllers else node.ensemble,
+    )  # fmt: skip
+    return how(ask_command(node, until))
+
+
+def told(stores, *ports, how=at_once):
+    said = ask(stores, ports, how=how)
+    assert said.returncode == 0, said.stderr
+    return dict(json.loads(said.stdout))
+
+
+@pytest.mark.parametrize("stores", StoreType, indirect=True)
+def test_partitions_and_the_controller_are_told(stores):
+    answers = {
+        METADATA: cluster_answer(CLUSTER_OF_TWO),
+        DESCRIBE_CONFIGS: min_isr_answer({"orders": ("2", 1)}),
+    }
+    with broker(stores, answers) as port:
+        assert told(stores, port, how=on_host) == {
+            "controller": 2,
+            "partitions": [
+                ["orders", 0, 2, [1, 2], [2, 1], 2, 2],
+                ["orders", 1, None, [2, 1], [2], 2, 2],
+            ],
+            "racks": [[1, ""], [2, ""]],
+        }
+
+
+@pytest.mark.parametrize(
+    ("answer", "expected"),
+    [(("2", 4), [None, 2]), (("1", 1), [1, 1]), ((None, 3), None)],
+    ids=["the brokers'", "its own", "deleted meanwhile"],
+)
+def test_the_minimum_in_force_is_told(stores, answer, expected):
+    answers = {
+        METADATA: cluster_answer(CLUSTER_OF_TWO),
+        DESCRIBE_CONFIGS: min_isr_answer({"orders": answer}),
+    }
+    with broker(stores, answers) as port:
+        found = [item[5:] for item in told(stores, port)["partitions"]]
+    assert found == ([expected] * 2 if expected else [])
+
+
+NOBODY = {METADATA: cluster_answer(Metadata({}, -1, []))}
+EMPTY = cluster_answer(Metadata({1: "kafka1:9093"}, -1, []))
+# After its own start or the controller's it hears of brokers first.
+UNTOLD = {METADATA: EMPTY, DESCRIBE_LOG_DIRS: log_dirs_answer("orders", old=True)}
+
+
+@pytest.mark.parametrize("early", [NOBODY, UNTOLD], ids=["no broker", "no partition"])
+def test_the_next_broker_is_asked_when_one_cannot_tell(stores, early):
+    """One is down, and one has not been told yet what there is."""
+    new = {METADATA: EMPTY, DESCRIBE_LOG_DIRS: log_dirs_answer(old=True)}
+    with nobody() as (_, down):
+        with broker(stores, early) as first, broker(stores, new) as second:
+            found = told(stores, down, first, second)
+            assert found == {"controller": None, "partitions": [], "racks": [[1, ""]]}
+        with broker(stores, early) as first:
+            problem = told(stores, down, first)["problem"]
+    assert f"localhost:{down}: Connection refused" in problem
+    assert f"localhost:{first}: the broker has not received the cluster's metadata yet" in problem
+
+
+@pytest.mark.parametrize(
+    ("name", "why"),
+    [("localhost", "certificate verify failed"), ("kafka2", "certificate is not valid for")],
+    ids=["another authority", "another name"],
+)
+def test_another_server_is_not_believed(stores, tmp_path, name, why):
+    now = datetime.datetime.now(datetime.UTC)
+    own = Path(stores.internal.keystore).parent
+    authorities, keyring = AUTHORITIES[str(own)] if name == "kafka2" else make_cluster(now)
+    issuer = authorities.current(AuthorityName.CLUSTER, now)
+    other = keyring.issue(profiles.broker_internal(CLUSTER, name), issuer, YEAR, now)
+    (tmp_path / "server.pem").write_bytes(pem_keystore(other))
+    (tmp_path / "trusted.pem").write_bytes((own / "trusted.pem").read_bytes())
+    there = paths(str(tmp_path / "internal"), StoreType.PEM)
+    with broker(Stores(there, there), {METADATA: cluster_answer(CLUSTER_OF_TWO)}) as port:
+        assert why in told(stores, port)["problem"]
+
+
+def test_missing_stores_are_told(stores, tmp_path):
+    absent = paths(str(tmp_path / "internal"), StoreType.PEM)
+    assert (
+        f"No such file or directory: '{absent.keystore}'"
+        in told(Stores(absent, absent), 1)["problem"]
+    )
+
+
+@pytest.mark.parametrize(
+    ("isr", "until", "succeeds"),
+    [
+        ([1, 2], "in", True),
+        ([2], "in", False),
+        ([1, 2], "out", False),
+        ([2], "out", True),
+        ([], "out", False),
+    ],
+)
+def test_it_tells_when_a_wait_is_over(stores, isr, until, succeeds):
+    known = replace(CLUSTER_OF_TWO, partitions=[PartitionState("orders", 0, 2, [1, 2], isr)])
+    with broker(stores, {METADATA: cluster_answer(known)}) as port:
+        said = ask(stores, [port], until)
+    assert (said.returncode, said.stdout, said.stderr) == (0 if succeeds else 1, "", "")
+
+
+@pytest.mark.parametrize("until", ["in", "out"])
+@pytest.mark.parametrize("early", [NOBODY, UNTOLD], ids=["no broker", "no partition"])
+def test_a_wait_goes_on_while_nobody_can_tell(stores, until, early):
+    with broker(stores, early) as port:
+        said = ask(stores, [port], until)
+    assert (said.returncode, said.stderr) == (1, "")
+
+
+def test_only_a_broker_itself_says_that_it_is_in_sync(stores):
+    """Others may not have noticed yet that it was away."""
+    known = Metadata(BOTH, 2, [PartitionState("orders", 0, 2, [1, 2], [1, 2])])
+    with broker(stores, NOBODY) as own, broker(stores, {METADATA: cluster_answer(known)}) as other:
+        said = ask(stores, [own, other], "in")
+    assert (said.returncode, said.stderr) == (1, "")
+
+
+def following(*brokers):
+    """What the active controller says when these have all metadata, and others had it long ago."""
+    before, after = ACTIVE.rsplit(b"\1\0\0\3", 1)  # no observers, the end, two nodes
+    moment = 0x1A29265DD4D  # of the answer
+    observers = b"".join(
+        struct.pack(">i16xqqq", node, 0, moment, moment if node in brokers else 1) + b"\0"
+        for node in (1, 2)
+    )
+    return before + b"\3" + observers + b"\0\0\3" + after
+
+
+@pytest.mark.parametrize("until", ["", "out"])
+def test_a_broker_that_has_lost_the_controllers_is_not_believed(stores, until):
+    """It still takes the partition for one that broker 1 does not have."""
+    answers = [{}, {}]
+    with broker(stores, answers[0]) as stale, broker(stores, answers[1]) as fresh:
+        both = {1: f"localhost:{stale}", 2: f"localhost:{fresh}"}
+        for answer, isr in zip(answers, ([2], [1, 2]), strict=True):
+            known = Metadata(both, 2, [PartitionState("orders", 0, 2, [1, 2], isr)])
+            answer |= {
+                METADATA: cluster_answer(known),
+                DESCRIBE_CONFIGS: min_isr_answer({"orders": ("2", 1)}),
+                QUORUM: following(2),
+            }
+        controllers = Quorum([f"localhost:{fresh}"], stores.internal, 1)
+        said = ask(stores, [stale, fresh], until, controllers)
+    if until:
+        assert said.returncode == 1
+    else:
+        assert json.loads(said.stdout)["partitions"][0][4] == [1, 2]
+
+
+def test_nobody_can_tell_when_all_have_lost_the_controllers(monkeypatch):
+    monkeypatch.setattr(partition_state, "_PAUSE_S", 0)
+    told = {
+        partition_state.cluster: CLUSTER_OF_TWO,
+        partition_state.active: kafka_api.quorum(following()),
+    }
+    monkeypatch.setattr(partition_state, "first_answer", lambda _, of: told[of])
+    with pytest.raises(OSError, match="no reachable broker has caught up"):
+        partition_state.informed({"quorum": ["controller:9096"], "servers": list(BOTH.values())})
+
+
+def test_a_broker_that_is_a_controller_too_has_all_metadata(monkeypatch):
+    """It has a vote, and follows nobody."""
+    both = replace(CLUSTER_OF_TWO, brokers={1001: "old:9092"})
+    told = {partition_state.cluster: both, partition_state.active: kafka_api.quorum(ACTIVE)}
+    monkeypatch.setattr(partition_state, "first_answer", lambda _, of: told[of])
+    asked = {"quorum": ["old:9093"], "servers": ["new:9092", "old:9092"]}
+    assert partition_state.informed(asked)["servers"] == ["old:9092"]
+
+
+IDS = st.integers(1, 4)
+PARTITIONS = st.lists(
+    st.builds(PartitionState, st.sampled_from("ab"), st.integers(0, 3), IDS,
+              st.lists(IDS, unique=True), st.lists(IDS, unique=True))
+)  # fmt: skip
+
+
+@given(PARTITIONS, IDS)
+@examples(40)
+def test_in_sync_is_in_sync_everywhere(partitions, broker):
+    known = Metadata(BOTH, 1, partitions)
+    behind = [item for item in partitions if broker in item.replicas and broker not in item.isr]
+    assert partition_state.in_sync(known, broker) == (broker in (1, 2) and not behind)

@@ -1,0 +1,74 @@
+"""What a broker that is down would copy, and whether its disks have room for that."""
+
+import json
+from types import SimpleNamespace
+
+import pytest
+from pyinfra.api.exceptions import OperationError
+
+from strongbox.protocol.kafka_api import Metadata, PartitionState
+from strongbox.roles.kafka.host import resync_estimate
+from strongbox.roles.kafka.operations import KAFKA
+from strongbox.services.kafka_node import identity
+from strongbox.services.lifecycle import start
+from tests.answers import answer
+from tests.unit.protocol.test_kafka_api import cluster_answer, log_dirs_answer
+from tests.unit.roles.kafka import test_partition_state
+from tests.unit.roles.kafka.test_operations import NAMES, Run, brokers, observed
+
+stores = test_partition_state.stores
+GIB = 1 << 30
+
+
+def test_what_a_broker_lacks_comes_from_its_leaders(stores, tmp_path, monkeypatch, capsys):
+    """Of partitions that are there nothing is certain to come."""
+    names = ["orders", "bills", "others", "here"]
+    answers = {test_partition_state.DESCRIBE_LOG_DIRS: log_dirs_answer(*names, old=True)}
+    (tmp_path / "b" / "here-0").mkdir(parents=True)
+    disk = SimpleNamespace(f_bavail=3, f_frsize=4096)
+    monkeypatch.setattr(resync_estimate.os, "statvfs", lambda _: disk)
+    with (
+        test_partition_state.broker(stores, answers) as port,
+        test_partition_state.nobody() as (_, down),
+    ):
+        known = Metadata({1: f"localhost:{down}", 2: f"localhost:{port}"}, 2, [
+            PartitionState("orders", 0, 2, [1, 2], [2]),
+            PartitionState("bills", 0, 1, [1, 2], [1]),  # nobody has noticed yet that it is down
+            PartitionState("others", 0, 2, [2, 3], [2]),
+            PartitionState("here", 0, 2, [1, 2], [2]),
+        ])  # fmt: skip
+        answers[test_partition_state.METADATA] = cluster_answer(known)
+        question = {"broker": 1, "servers": [f"localhost:{down}", f"localhost:{port}"],
+                    **identity(stores.internal)}  # fmt: skip
+        resync_estimate.main(question, str(tmp_path), str(tmp_path / "b"))  # both are on one disk
+    told = json.loads(capsys.readouterr().out)
+    assert told == {"free": 3 * 4096, "topics": {"orders": 1 << 40}}
+
+
+def begin(told, **seen):
+    nodes = brokers()
+    state = answer(observed(nodes[NAMES[0]], **seen))
+    with Run({NAMES[0]: {"at_leaders": json.dumps(told), "broker.broker": state}}) as run:
+        return run.commands(NAMES[0], start, service=KAFKA, hosts=nodes)
+
+
+def test_a_broker_is_not_started_to_fill_its_disk():
+    topics = {"bills": GIB // 2, "orders": 2 * GIB}
+    with pytest.raises(OperationError) as refused:
+        begin({"free": 2 * GIB, "topics": topics}, running=False)
+    assert "2 GiB are free, and 2.5 GiB would be replicated" in str(refused.value)
+    assert "mostly of orders, bills\n" in str(refused.value)
+
+
+@pytest.mark.parametrize(
+    ("told", "seen"),
+    [
+        ({"free": GIB, "topics": {"orders": GIB}}, {"running": False}),
+        ({"free": 0, "topics": {}}, {"running": False}),
+        ({"problem": "nobody serves"}, {"running": False}),
+        ({"free": 0, "topics": {"orders": GIB}}, {"silent": True}),
+        ({"free": 0, "topics": {"orders": GIB}}, {"enabled": False}),
+    ],
+)
+def test_a_broker_that_may_fit_or_runs_already_is_waited_for(told, seen):
+    assert len(begin(told, **seen)) == 2

@@ -1,0 +1,151 @@
+"""Users who log in with passwords: what is declared, and where a password comes from."""
+
+from contextlib import contextmanager
+
+import pytest
+
+from strongbox.engine.settings import SettingsError
+from strongbox.operator_io.secret_source import SecretError
+from strongbox.protocol import kafka_api, scram
+from strongbox.protocol.kafka_api import AUTHENTICATE, HANDSHAKE, FrameError
+from strongbox.roles.kafka.host import scram_users
+from strongbox.roles.kafka.scram_passwords import passwords
+from tests.unit.protocol.test_kafka_api import answered
+from tests.unit.roles.kafka.test_settings import cluster, load, problems
+from tests.unit.tls_support import canary
+
+LISTENERS = {"PARTNERS": {"port": 9095, "auth": "scram"}}
+
+
+def declared(users, **more):
+    return load(kafka_listeners=LISTENERS, kafka_users=users, **more)
+
+
+@pytest.mark.parametrize(
+    ("users", "reason"),
+    [
+        ({"admin@operators": {"sha512_file": "x"}}, "cannot be a client's name"),
+        ({"ANONYMOUS": {"sha512_file": "x"}}, "cannot be a client's name"),
+        ({"billing": {}}, "has no password: set its source, such as sha512_file"),
+        ({"billing": {"sha512_file": "x", "sha512_command": "y"}}, "use one of them"),
+        ({"billing": {"password": "swordfish"}}, r"kafka_users.billing.password: "),
+        ({"billing": "swordfish"}, "must be a dictionary"),
+    ],
+)
+def test_refused_with_a_reason_that_shows_no_password(users, reason):
+    with pytest.raises(SettingsError, match=reason) as raised:
+        declared(users)
+    assert "swordfish" not in str(raised.value)
+
+
+def test_brokers_have_the_same_users():
+    users = {"billing": {"sha512_file": "x"}}
+    hosts = cluster(3, kafka_listeners=LISTENERS, kafka_users=users)
+    assert problems(hosts) == []
+    other = declared({"billing": {"sha512_file": "y"}}, kafka_broker_id=3)
+    (line,) = problems({**hosts, "kafka3": other})
+    assert line.startswith("kafka_users differs between kafka1 and kafka3")
+
+
+def test_a_password_comes_from_a_file_or_a_command(tmp_path):
+    old, new = canary(), canary()
+    file = tmp_path / "billing"
+    file.touch(0o600)
+    file.write_text(f"{old}\n")
+    users = declared({"billing": {"sha512_file": str(file), "sha256_command": f"echo {new}"}}).users
+    found = passwords(users)
+    assert {name: secret.reveal() for name, secret in found["billing"].items()} == {
+        "SCRAM-SHA-512": old,
+        "SCRAM-SHA-256": new,
+    }
+    assert old not in repr(found)
+
+
+@pytest.mark.parametrize(
+    "content", ["", "short", "two lines\nof a password", "pässwörter-mit-umlaut"]
+)
+def test_a_password_that_is_none_is_refused(tmp_path, content):
+    file = tmp_path / "billing"
+    file.touch(0o600)
+    file.write_text(content)
+    with pytest.raises(
+        SecretError, match=r"password of billing .*(must be one|is empty)"
+    ) as raised:
+        passwords(declared({"billing": {"sha512_file": str(file)}}).users)
+    assert not content or content not in str(raised.value)
+
+
+def test_a_file_that_others_can_read_is_refused(tmp_path):
+    file = tmp_path / "billing"
+    file.write_text(canary())
+    file.chmod(0o644)
+    with pytest.raises(SecretError, match=r"password of billing file .* chmod 600"):
+        passwords(declared({"billing": {"sha512_file": str(file)}}).users)
+
+
+@pytest.mark.parametrize("other", [OSError("is down"), FrameError("is no controller", 41)])
+def test_the_active_controller_is_asked_whichever_it_is(monkeypatch, other):
+    asked = []
+
+    @contextmanager
+    def talk(server):
+        asked.append(server)
+        if server != "kafka3:9093":
+            raise other
+        yield lambda _: answered(kafka_api._ALTER_USERS, [])
+
+    monkeypatch.setattr(scram_users, "identified", lambda _: talk)
+    scram_users.alter({"servers": ["kafka1:9093", "kafka3:9093", "kafka2:9093"]}, [], {})
+    assert asked == ["kafka1:9093", "kafka3:9093"]
+
+
+def test_another_refusal_is_told_at_once(monkeypatch):
+    def refuse(*_):
+        raise FrameError("may not", 31)
+
+    monkeypatch.setattr(scram_users, "identified", lambda _: refuse)
+    with pytest.raises(FrameError, match="may not"):
+        scram_users.alter({"servers": ["kafka1:9093"]}, [], {})
+
+
+def test_no_request_changes_a_user_twice():
+    slots = [("a", "SCRAM-SHA-512"), ("b", "SCRAM-SHA-256"), ("a", "SCRAM-SHA-256")]
+    assert scram_users.apart(slots) == [slots[:2], slots[2:]]
+    assert scram_users.apart([]) == []
+    new, gone = [("b", "SCRAM-SHA-256"), ("a", "SCRAM-SHA-512")], ("a", "SCRAM-SHA-256")
+    assert scram_users.apart([*new, gone]) == [new, [gone]]
+
+
+# The exchange in RFC 7677.
+NONCE, SIGNED = "rOprNGfwEbeRWgbNEkqO", "v=6rriTRBi23WpRR/wtup+mMhUZUn/dB5nLTJRsjl95G4="
+FIRST = f"r={NONCE}%hvYDpWUa2RaTCAfuxFIlj)hNlF$k0,s=W22ZaJ0SNY7soEsUEjb6gQ==,i="
+PROOF = "p=dHzbZapWIk4jUhN+Ute9ytag9zjfMHgsqmmiz7AndVQ="
+
+
+@pytest.mark.parametrize(
+    ("first", "last", "why"),
+    [
+        (f"{FIRST}4096", SIGNED, ""),
+        (f"{FIRST}4096", SIGNED.replace("6r", "7r"), "may not be a real broker"),
+        (f"{FIRST}4096", "", "may not be a real broker"),
+        (f"{FIRST}4095", SIGNED, "too few iterations"),
+        (f"{FIRST.replace(NONCE, 'other')}4096", SIGNED, "has the wrong nonce"),
+        ("", SIGNED, "has the wrong nonce"),
+    ],
+)
+def test_who_poses_as_a_broker_is_found_out(monkeypatch, first, last, why):
+    monkeypatch.setattr(scram.secrets, "token_urlsafe", lambda _: NONCE)
+    asked = []
+
+    def ask(frame):
+        asked.append(frame)
+        if len(asked) == 1:
+            return answered(HANDSHAKE, [])
+        return answered(AUTHENTICATE, None, (first, last)[len(asked) - 2], 0)
+
+    if why:
+        with pytest.raises(FrameError, match=why):
+            scram.log_in_as(ask, "user", "SCRAM-SHA-256", "pencil")
+    else:
+        scram.log_in_as(ask, "user", "SCRAM-SHA-256", "pencil")
+        assert asked[2].endswith(PROOF.encode())

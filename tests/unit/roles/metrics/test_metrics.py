@@ -1,0 +1,222 @@
+"""What hosts and Prometheus are given, without either."""
+
+import datetime
+import json
+import os
+import re
+import subprocess
+import sys
+from pathlib import Path
+from unittest.mock import MagicMock
+
+import pytest
+import yaml
+
+from strongbox.engine.settings import SettingsError
+from strongbox.roles.metrics import files, monitoring_config, operations
+from strongbox.roles.metrics.role import Metrics
+from strongbox.roles.tls import store_state
+from strongbox.roles.tls.pki import issued_certificates, keystores, profiles
+from strongbox.roles.tls.pki.keystores import StoreType
+from strongbox.wiring import exporters
+from strongbox.wiring import site as site_of
+from strongbox.wiring.role_inputs import archive_problems
+from tests.unit.cli.test_client import site as site
+from tests.unit.roles.access.test_settings import cluster
+from tests.unit.roles.messages.test_bundles import INVENTORY
+from tests.unit.tls_support import CLUSTER, YEAR, make_cluster
+
+
+def shown(**more):
+    return cluster(metrics_port=9100, **more)
+
+
+def test_every_host_shows_metrics_or_none():
+    assert exporters(cluster()) == {}
+    assert exporters(shown()) == {
+        "kafka1:9100": "kafka",
+        "kafka2:9100": "kafka",
+        "kafka3:9100": "kafka",
+        "zk:9100": "zookeeper",
+    }
+
+
+@pytest.mark.parametrize(
+    ("declared", "reason"),
+    [
+        ({"metrics_port": 9093}, "metrics_port is 9093, the same as kafka_internal_port"),
+        (
+            {"metrics_port": 9100, "kafka_listeners": {"EDGE": {"port": 9100}}},
+            "metrics_port is 9100, the same as kafka_listeners: EDGE",
+        ),
+        (
+            {"metrics_port": 9100, "kafka_config": {"metric.reporters": "a.B"}},
+            "metric.reporters is managed by strongbox when metrics_port is set",
+        ),
+    ],
+)
+def test_what_is_taken_is_refused(declared, reason):
+    with pytest.raises(SettingsError, match=reason):
+        cluster(**declared)
+
+
+def test_prometheus_gets_what_it_needs(site):
+    result = site.run("metrics", *INVENTORY)
+    assert result.exit_code == 1 and "set metrics_port in group_data/all.py" in result.output
+    site.settings["metrics_port"] = 9100
+    site.write()
+    result = site.run("metrics", *INVENTORY, "--location", "/etc/our prometheus")
+    assert result.exit_code == 0, result.output
+    assert "--config.file='/etc/our prometheus/prometheus.yml'" in result.output
+    folder = site.folder / "metrics/payments"
+    key = folder / "identity.pem"
+    assert key.stat().st_mode & 0o777 == 0o600
+    (certificate,) = keystores.read_pem(key.read_bytes())
+    assert "OU=metrics" in certificate.subject.rfc4514_string()
+    assert "/etc/our prometheus/identity.pem" in (folder / "prometheus.yml").read_text()
+    hosts = [item["targets"][0] for item in json.loads((folder / "targets.json").read_text())]
+    assert hosts == [*exporters(site.cluster("cluster.py"))]
+    # Again for other hosts, and with another key only when one is asked for.
+    before = key.read_bytes()
+    assert site.run("metrics", *INVENTORY).exit_code == 0 and key.read_bytes() == before
+    assert site.run("metrics", *INVENTORY, "--renew").exit_code == 0 and key.read_bytes() != before
+    issued = issued_certificates.load(site.folder / "ca/payments")
+    assert [(item.principal, item.command) for item in issued] == [
+        ("prometheus@metrics", "strongbox metrics -i INVENTORY --renew")
+    ]
+    # An operator of that name is somebody else.
+    site.client("prometheus", "--operator")
+    assert site.run("client", *INVENTORY, "prometheus", "--operator", "--forget").exit_code == 0
+    assert len(issued_certificates.load(site.folder / "ca/payments")) == 1
+    # What is off the record is not used again.
+    before = key.read_bytes()
+    assert site.run("metrics", *INVENTORY, "--forget").exit_code == 0
+    assert not issued_certificates.load(site.folder / "ca/payments")
+    assert site.run("metrics", *INVENTORY).exit_code == 0 and key.read_bytes() != before
+
+
+def test_files_that_are_written_again_are_for_the_same_place(site):
+    site.settings["metrics_port"] = 9100
+    site.write()
+
+    def place(*options, out="metrics", in_doubt=False):
+        result = site.run("metrics", *INVENTORY, *options)
+        assert result.exit_code == 0
+        here = site.folder / out / "payments"
+        assert (f"run this again with --location {here}\n" in result.output) == in_doubt
+        written = yaml.safe_load((site.folder / out / "payments/prometheus.yml").read_text())
+        return written["rule_files"][0].removesuffix("/rules.yml")
+
+    assert place() == str(site.folder / "metrics/payments")
+    assert place("--location", "/etc/prometheus/a") == place() == place("--renew")
+    assert place("--out", "mine", out="mine") == place(out="mine") == "/etc/prometheus/a"
+    # An earlier release has written down neither.
+    site.run("metrics", *INVENTORY, "--location", "/srv/b", "--out", "metrics")
+    (record,) = (site.folder / "ca/payments/issued").glob("*METRICS.pem")
+    record.write_text(re.sub(r"^\w+: .*\n", "", record.read_text(), flags=re.MULTILINE))
+    assert place(in_doubt=True) == place() == "/srv/b"
+
+
+def test_prometheus_of_any_age_reads_its_file():
+    """Before release 2.35 it does not start with a `min_version`. Hosts speak TLS 1.3 alone."""
+    written = yaml.safe_load(monitoring_config.files("payments", {}, "/etc")["prometheus.yml"])
+    keys = {"ca_file", "cert_file", "key_file", "server_name"}
+    assert written["scrape_configs"][0]["tls_config"].keys() == keys
+
+
+def test_an_earlier_scrape_job_is_not_replaced_without_a_word(site):
+    site.settings["metrics_port"] = 9100
+    site.write()
+    notice = "run deploys/site.py before Prometheus loads it"
+    assert notice not in site.run("metrics", *INVENTORY).output
+    config = site.folder / "metrics/payments/prometheus.yml"
+    config.write_text(re.sub(r" +server_name: .*\n", "", config.read_text()))
+    assert notice in site.run("metrics", *INVENTORY).output
+    assert notice not in site.run("metrics", *INVENTORY).output
+
+
+@pytest.mark.parametrize(
+    ("there", "installed"),
+    [
+        ([], "prometheus-node-exporter dbus"),
+        (["prometheus-node-exporter"], "dbus"),  # which Debian only recommends
+        (["prometheus-node-exporter", "dbus"], ""),  # masked or not
+    ],
+)
+def test_the_exporter_can_ask_systemd(monkeypatch, tmp_path, there, installed):
+    (tmp_path / "dpkg-query").write_text(f"#!/bin/sh\nprintf '<ii %s=1=\\n' {' '.join(there)}\n")
+    (tmp_path / "dpkg-query").chmod(0o755)
+
+    def answer(question, *_):
+        fact = question.fact()
+        command = fact.command(**question.arguments).get_raw_value()
+        path = {"PATH": f"{tmp_path}:{os.environ['PATH']}"}
+        said = subprocess.run(["sh", "-c", command], env=path, capture_output=True, text=True)
+        return fact.process(said.stdout.splitlines())
+
+    monkeypatch.setattr(operations, "settled", answer)
+    monkeypatch.setattr(operations, "host", MagicMock())
+    monkeypatch.setattr(operations, "changing", lambda _: None)
+    said = [str(item.get_raw_value()) for item in operations.exporter_installed._inner()]
+    assert (f" -- {installed} " in " ".join(said)) if installed else not said
+
+
+def test_the_exporter_can_come_as_an_archive(tmp_path):
+    """As on a system that has no package of it."""
+    archive = tmp_path / "node_exporter-1.9.1.linux-amd64.tar.gz"
+    archive.touch()
+    found = archive_problems(shown(metrics_archive=str(archive)))
+    assert f"metrics_archive: {archive} has no digest: give its SHA-512" in "\n".join(found)
+    declared = shown(metrics_archive=str(archive), metrics_archive_sha512="ab" * 64)
+    assert "metrics_archive" not in "\n".join(archive_problems(declared))
+    host = site_of(declared, "kafka1").part(Metrics).host
+    assert host.packages == ("dbus",)
+    asked = [*site_of(declared, "kafka1").part(Metrics).questions]
+    assert operations.base_question(host.packages, ()) in asked, "with all others, in one command"
+    (unit,) = (item for item in files.wanted(host) if item.path.endswith("/host-metrics.service"))
+    program = f"/opt/strongbox/dist/{'ab' * 8}/node_exporter"
+    assert f"; exec {program} " in unit.content.decode()
+
+
+def test_an_application_of_a_listener_called_metrics_is_one(site):
+    site.settings["kafka_listeners"] = {"METRICS": {"port": 9099, "auth": "certificate+scram"}}
+    site.write()
+    site.client("billing", "--listener", "METRICS")
+    (issued,) = issued_certificates.load(site.folder / "ca/payments")
+    assert issued.principal == "billing" and "--listener METRICS" in issued.command
+
+
+def test_the_exporter_s_store_says_nothing_of_the_service(monkeypatch):
+    """Before the first run it is missing, and brokers are asked all the same."""
+    certificates = MagicMock(pem=("exporter",))
+    there, missing = MagicMock(writes=False, usable=True), MagicMock(writes=True, usable=False)
+    found = MagicMock(decisions={"internal": there, "exporter": missing})
+    monkeypatch.setattr(store_state, "reading", lambda *_: found)
+    assert store_state.stores_usable(certificates)
+    assert not store_state.stores_due(certificates)
+
+
+@pytest.mark.parametrize("kind", StoreType)
+def test_a_host_tells_how_long_its_certificates_last(tmp_path, kind):
+    now = datetime.datetime.now(datetime.UTC).replace(microsecond=0)
+    authorities, keyring = make_cluster(now)
+    spec = profiles.exporter(CLUSTER, "kafka1")
+    issuer = authorities.current(spec.authority, now)
+    made = keyring.issue(spec, issuer, YEAR, now)
+    tls, told = tmp_path / "tls", tmp_path / "certificates.prom"
+    tls.mkdir()
+    paths = keystores.paths(str(tls / "internal"), kind)
+    if kind is StoreType.PEM:
+        Path(paths.keystore).write_bytes(keystores.pem_keystore(made))
+    else:
+        Path(paths.password).write_text("a password")
+        Path(paths.keystore).write_bytes(keystores.pkcs12_keystore(made, "a password"))
+    Path(paths.truststore).write_bytes(b"is not looked at")
+    program = Path(files.__file__).parent / "host/certificates.py"
+    subprocess.run([sys.executable, "-I", program, "0.5", told, tls], check=True)
+    begin, end = made.certificate.not_valid_before_utc, made.certificate.not_valid_after_utc
+    times = {"not_after": end, "renewal": begin + (end - begin) / 2}
+    assert told.read_text().splitlines() == [
+        f'strongbox_certificate_{name}_timestamp_seconds{{name="internal"}} {time.timestamp():.0f}'
+        for name, time in times.items()
+    ]

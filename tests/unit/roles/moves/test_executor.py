@@ -1,0 +1,173 @@
+"""What a run does when brokers answer late, or not for a moment."""
+
+from __future__ import annotations
+
+import base64
+import json
+import struct
+from collections.abc import Callable
+from types import SimpleNamespace
+from typing import Any
+
+import pytest
+
+from strongbox.protocol import kafka_api
+from strongbox.protocol.kafka_api import FrameError, Metadata, PartitionState
+from strongbox.roles.moves import admin_client, executor, operations
+from strongbox.roles.moves.admin_client import LeftOver, Relay
+from strongbox.roles.moves.move_assessment import Outlook, Wanted
+from strongbox.roles.moves.plan import Name
+from tests.unit.protocol.test_kafka_api import (
+    answered,
+    cluster_answer,
+    log_dirs_answer,
+    settings_answer,
+)
+
+NAMES = {1: "kafka1", 2: "kafka2"}
+ORDERS = Name("orders", 0)
+METADATA, CONFIGS, DISKS, ELECT, ALTER, REASSIGN, REASSIGNMENTS = 3, 32, 35, 43, 44, 45, 46
+
+
+class Kafka:
+    """Two brokers and a partition, which goes from the first to the second as that is asked for
+    often enough; and a clock that only waiting moves on."""
+
+    def __init__(self, monkeypatch: pytest.MonkeyPatch) -> None:
+        self.replicas, self.looks, self.now = [1], 0, 0.0
+        self.partitions, self.fails, self.fails_next = True, set[int](), set[int]()
+        self.relay = Relay(self.run, ["kafka1:9093", "kafka2:9093"])
+        self.answers: dict[int, Callable[[], bytes]] = {
+            METADATA: self.metadata, REASSIGN: self.reassign, REASSIGNMENTS: self.reassignments,
+            CONFIGS: lambda: answered(kafka_api._DESCRIBE_CONFIGS, []),
+            DISKS: lambda: log_dirs_answer("orders"),
+            ELECT: lambda: answered(admin_client._ELECT, 0, []),
+            ALTER: lambda: answered(kafka_api.ALTER_CONFIGS, []),
+        }  # fmt: skip
+        monkeypatch.setattr(executor, "time", self)
+        monkeypatch.setattr(executor, "gevent", self)
+
+    def monotonic(self) -> float:
+        return self.now
+
+    def sleep(self, seconds: float) -> None:
+        self.now += seconds
+        assert self.now < 1000, "it does not end"
+
+    def run(self, sent: str) -> str:
+        return json.dumps({server: self.answer(some) for server, some in json.loads(sent).items()})
+
+    def answer(self, some: list[str]) -> Any:
+        keys = [struct.unpack_from(">h", base64.b64decode(frame))[0] for frame in some]
+        if self.fails & {*keys}:
+            self.fails.clear()
+            return "closed in the middle of an answer"
+        return [base64.b64encode(self.answers[key]()).decode() for key in keys]
+
+    def metadata(self) -> bytes:
+        there = [PartitionState("orders", 0, 1, self.replicas, self.replicas)] * self.partitions
+        return cluster_answer(Metadata({1: "kafka1:9093", 2: "kafka2:9093"}, 1, there))
+
+    def reassign(self) -> bytes:
+        self.replicas, self.looks = [2, 1], 9
+        self.fails, self.fails_next = self.fails_next, set()
+        return answered(admin_client._REASSIGN, 0, None, [])
+
+    def reassignments(self) -> bytes:
+        if self.looks:
+            self.looks -= 1
+            self.replicas = [2, 1] if self.looks else [2]
+        moving = [("orders", [(0, self.replicas, [2], [1])])] if self.looks else []
+        return answered(admin_client._REASSIGNMENTS, 0, None, moving)
+
+
+def test_a_run_ends_when_all_has_arrived(monkeypatch: pytest.MonkeyPatch) -> None:
+    """Also when a broker does not answer right after the last partition has begun to move."""
+    kafka = Kafka(monkeypatch)
+    wanted, seen = Wanted(NAMES, off=[1]), admin_client.look(kafka.relay)
+    found = Outlook(wanted, seen, {ORDERS: (2,)}, LeftOver((), (), ()))
+    kafka.fails_next = {METADATA}
+    assert [*executor.move(kafka.relay, found)] == []
+    assert (kafka.looks, kafka.replicas) == (0, [2])
+
+
+def test_a_controller_that_has_just_started_may_know_no_partitions(
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
+    """So a broker that leaves is not taken for an empty one."""
+    kafka = Kafka(monkeypatch)
+    kafka.partitions = False
+    with pytest.raises(FrameError, match="kafka1:9093 has not received the partitions' metadata"):
+        admin_client.look(kafka.relay)
+
+
+def test_a_partition_that_arrives_while_it_is_looked_at_has_no_copy_more(
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
+    kafka = Kafka(monkeypatch)
+    kafka.replicas, kafka.looks = [2, 1], 1
+    assert admin_client.look(kafka.relay).partitions[ORDERS].replicas == (2,)
+
+
+def test_a_partition_that_was_deleted_does_not_move(monkeypatch: pytest.MonkeyPatch) -> None:
+    """So it is not told to have lost its leader."""
+    kafka = Kafka(monkeypatch)
+    kafka.partitions, kafka.looks = False, 9
+    kafka.answers[DISKS] = log_dirs_answer
+    assert admin_client.look(kafka.relay).moving == {}
+
+
+def test_half_an_answer_is_none(monkeypatch: pytest.MonkeyPatch) -> None:
+    """As when the host that asks is lost while it answers."""
+    half = False, SimpleNamespace(stdout='{"kafka1:9093": ["AAAA', stderr="")
+    host = SimpleNamespace(run_shell_command=lambda *_, **__: half)
+    monkeypatch.setattr(operations, "inventory", SimpleNamespace(get_host=lambda _: host))
+    relay = operations.relay("kafka1", '{"servers": ["kafka1:9093"], "keystore": "internal.pem"}')
+    with pytest.raises(FrameError, match="kafka1 could not query the brokers: the command failed"):
+        relay.ask({})
+
+
+def test_a_topic_whose_settings_are_not_known_does_not_move(
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
+    """Its new brokers might delete its messages earlier."""
+    kafka = Kafka(monkeypatch)
+    seen = admin_client.look(kafka.relay)
+
+    def said(error: int, *kept: str) -> bytes:
+        settings = [
+            ("retention.ms", value, False, 4, False, [("log.retention.ms", value, 4)])
+            for value in kept
+        ]
+        told = [(error, "timed out", kafka_api.TOPIC, "orders", settings)]
+        return answered(kafka_api._DESCRIBE_CONFIGS, told)
+
+    answers = iter([said(0, "1000"), said(0, "2000"), said(7)])
+    kafka.answers[CONFIGS] = lambda: next(answers)
+    with pytest.raises(FrameError, match="timed out"):
+        admin_client.taken_from_brokers(kafka.relay, seen, ["orders"])
+
+
+def test_a_setting_that_a_broker_keeps_without_knowing_it_is_taken_back(
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
+    """As Kafka 3.9 does with that of 4.4, which would hold once the broker is upgraded."""
+    kafka = Kafka(monkeypatch)
+    kept = settings_answer([kafka_api.Setting("cordoned.log.dirs", None, kafka_api.OF_BROKER)])
+    kafka.answers[CONFIGS] = lambda: kept
+    seen = admin_client.look(kafka.relay)
+    assert {*admin_client.left_over(kafka.relay, seen).closed} == {1}
+
+
+def test_leaders_of_many_partitions_are_elected_some_at_a_time(
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
+    """A controller refuses more than 10,000 changes as a whole."""
+    sent: list[Any] = []
+    monkeypatch.setattr(
+        admin_client, "_ELECT", lambda _ask, _kind, topics, _ms: sent.append(topics)
+    )
+    names = {Name(f"topic {topic}", number) for topic in range(30) for number in range(500)}
+    admin_client.elect(lambda _: b"", names)
+    assert max(sum(len(numbers) for _, numbers in topics) for topics in sent) < 10_000
+    assert {Name(topic, it) for topics in sent for topic, some in topics for it in some} == names

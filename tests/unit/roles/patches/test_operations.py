@@ -1,0 +1,93 @@
+"""What is done with a host's updates: on recorded hosts, with pyinfra's own state."""
+
+import json
+from unittest.mock import Mock
+
+import pytest
+from pyinfra import state
+from pyinfra.api.command import FunctionCommand, StringCommand
+
+from strongbox.roles.patches import operations
+from strongbox.roles.patches.operations import PatchedHost, patch, patched
+from tests.unit.roles.kafka.test_operations import NAMES, Run
+
+QUIET = {"kernel": "", "stale": False}
+CURRENT = {**QUIET, "packages": [], "java": False, "problem": ""}
+
+
+def done(monkeypatch, found, after=QUIET, reboot=False, executing=True):
+    """What the operation does, in its order; *after* is how the host is once it has its updates."""
+    monkeypatch.setitem(state.__dict__, "_strongbox_shared", {})
+    steps, checks = [], []
+
+    def opens():
+        steps.append("prove keys")
+        yield from ()
+
+    node = PatchedHost(
+        "kafka", "/usr/bin/java", reboot,
+        gate=lambda: steps.append("gate"), check=lambda: checks.append(1), opens=opens,
+    )  # fmt: skip
+    answers = {
+        "kafka apt /usr/bin/java": f"{json.dumps(found)}\n--end--",
+        "newer_kernel": f"{json.dumps(after)}\n--end--",
+    }
+    with Run({NAMES[0]: answers}, executing=executing) as run, run.on(NAMES[0]):
+        patch(node)
+        for command in patched._inner(node=node):
+            if isinstance(command, FunctionCommand):
+                steps.append("reboot")
+            elif isinstance(command, StringCommand):
+                text = command.get_raw_value()
+                is_fetch = "--download-only" in text
+                steps.append("fetch" if is_fetch else "update" if "apt-get" in text else text)
+    return steps if executing else [*(["check"] * len(checks)), *steps]
+
+
+STOP = "systemctl stop kafka.service"
+
+
+@pytest.mark.parametrize(
+    ("found", "after", "steps"),
+    [
+        ({}, QUIET, []),
+        ({"packages": ["vim"]}, QUIET, ["fetch", "update"]),
+        ({"packages": ["openjdk"], "java": True}, QUIET, ["fetch", "gate", STOP, "update"]),
+        ({"packages": ["zlib1g"]}, {**QUIET, "stale": True}, ["fetch", "update", "gate", STOP]),
+        ({"stale": True}, {**QUIET, "stale": True}, ["gate", STOP]),
+        ({"packages": ["linux-image-6.1.0-31-amd64"]}, {**QUIET, "kernel": "6.1.0-31-amd64"},
+         ["fetch", "update", "prove keys", "gate", STOP, "reboot"]),
+        ({"packages": ["openjdk", "linux-image-6.1.0-31-amd64"], "java": True},
+         {**QUIET, "kernel": "6.1.0-31-amd64"},
+         ["fetch", "prove keys", "gate", STOP, "update", "prove keys", STOP, "reboot"]),
+        ({"kernel": "6.1.0-31-amd64"}, {**QUIET, "kernel": "6.1.0-31-amd64"},
+         ["prove keys", "gate", STOP, "reboot"]),
+    ],
+)  # fmt: skip
+def test_a_service_stops_for_what_it_runs_with_alone(monkeypatch, found, after, steps):
+    assert done(monkeypatch, {**CURRENT, **found}, after) == steps
+
+
+def test_all_hosts_reboot_when_that_is_asked_for(monkeypatch):
+    assert done(monkeypatch, CURRENT, reboot=True) == ["prove keys", "gate", STOP, "reboot"]
+
+
+def test_a_plan_changes_nothing_and_refuses_what_never_can_be(monkeypatch):
+    planned = {**CURRENT, "kernel": "6.1.0-31-amd64"}
+    assert done(monkeypatch, planned, executing=False) == ["check", "true"]
+    assert done(monkeypatch, {**CURRENT, "packages": ["vim"]}, executing=False) == ["true"]
+
+
+@pytest.mark.parametrize(
+    ("boots", "is_back", "asked"),
+    [(["1", "", "", "1", "2"], True, 5), ([""], False, 1)],
+)
+def test_a_host_is_back_when_it_has_booted_again(monkeypatch, boots, is_back, asked):
+    monkeypatch.setattr(operations, "_AGAIN_S", 0)
+    monkeypatch.setattr(operations.session, "resume", lambda _: None)
+    host = Mock(
+        connected=True, **{"connect.side_effect": lambda **_: setattr(host, "connected", 1)}
+    )
+    host.run_shell_command.side_effect = [(True, Mock(stdout=boot)) for boot in boots]
+    assert operations._reboot(None, host) is is_back
+    assert host.run_shell_command.call_count == asked

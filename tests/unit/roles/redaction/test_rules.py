@@ -1,0 +1,220 @@
+import base64
+import re
+import shutil
+import string
+import subprocess
+from pathlib import Path
+
+import pytest
+import yaml
+from hypothesis import assume, given
+from hypothesis import strategies as st
+
+from strongbox.roles.redaction.files import Redactor
+from strongbox.roles.redaction.rules import MASK, Rule, RuleError, load, redact
+from tests.examples import examples
+from tests.speed import JAVA
+from tests.unit.roles.tls.test_keystores import java_compiles
+
+DATA = Path(__file__).resolve().parents[3] / "data"
+RULES = load()
+
+
+def digits(*lengths):
+    return st.tuples(*(st.text("0123456789", min_size=n, max_size=n) for n in lengths)).map(list)
+
+
+WORD = st.text(string.ascii_letters + string.digits, min_size=16, max_size=40)
+# With all that a password may hold; a line break ends a log's line, and what can be told from it.
+PASSWORD = st.text(st.characters(exclude_characters="\n", exclude_categories=["Cs"]), min_size=12)
+BASE64 = st.binary(min_size=16, max_size=64).map(lambda data: base64.b64encode(data).decode())
+
+# Each kind of secret: how it stands in a log, and what may not be left of it.
+KINDS = {
+    "password": ("ssl.key.password=%s", PASSWORD),
+    "password in a map": ("Map(listener.name.x.ssl.keystore.password -> %s", PASSWORD),
+    "password in JSON": ('{"password": "%s"}', PASSWORD),
+    "password as a value": ("ConfigEntry(name=ssl.key.password, value=%s", PASSWORD),
+    "password that is refused": ("Invalid value %s for configuration ssl.key.password", PASSWORD),
+    "password in a URL": ("https://alice:%s@example.com/", WORD),
+    "signature in a URL": ("https://example.com/a?x=1&sig=%s", WORD),
+    "login module": ('PlainLoginModule required\n  username="a"\n  user_b="%s";', WORD),
+    "private key": ("-----BEGIN PRIVATE KEY-----\n%s\n-----END PRIVATE KEY-----", BASE64),
+    "unfinished private key": ("-----BEGIN RSA PRIVATE KEY-----\nMIIE\n%s", BASE64),
+    "bearer token": ("Bearer %s", WORD),
+    "JSON web token": ("%s", WORD.map(lambda word: f"eyJ{word}.{word}.{word}")),
+    "SCRAM salt": ("salt=%s,iterations=4096", BASE64),
+    "SCRAM stored key": ("SCRAM-SHA-512=[stored_key=%s]", BASE64),
+    "HMAC of a delegation token": ('"hmac":"%s"', BASE64),
+    "Visa": ("%s", digits(3, 4, 4, 4).map(lambda part: "4" + " ".join(part))),
+    "Mastercard": ("%s", digits(14).map(lambda part: f"55{part[0]}")),
+    "American Express": ("%s", digits(2, 6, 5).map(lambda part: "37" + "-".join(part))),
+    "e-mail address": ("%s", WORD.map(lambda word: f"{word}@mail.example.com")),
+    "IBAN": ("%s", digits(2, 4, 4, 4, 4, 2).map(lambda part: "DE" + " ".join(part))),
+}
+# What people write around a secret, and anything at all.
+AROUND = st.one_of(st.text(st.characters(exclude_categories=["Cs"]), max_size=60), st.sampled_from([
+    "[2026-12-17 05:56:19,123] ERROR validation of configProps {x=1, ",
+    "java.lang.IllegalArgumentException: Invalid value ",
+    "\n\tat kafka.server.KafkaConfig.fromProps(KafkaConfig.scala:57)\nCaused by: ",
+]))  # fmt: skip
+EDGE = st.sampled_from(list(" \n\t\"'()[]{}<>,;"))
+
+
+@st.composite
+def logged(draw, kind):
+    """A text with a secret of that kind somewhere in it, and the secret."""
+    form, secrets = KINDS[kind]
+    secret = draw(secrets)
+    before, after = draw(AROUND) + draw(EDGE), draw(EDGE) + draw(AROUND)
+    assume(secret not in before + form + after)
+    return before + form % secret + after, secret
+
+
+@pytest.mark.parametrize("kind", KINDS)
+def test_no_secret_survives_wherever_it_stands(kind):
+    @examples(20)
+    @given(logged(kind))
+    def survives(case):
+        text, secret = case
+        assert secret not in redact(text, RULES)
+
+    survives()
+
+
+def test_what_operators_read_is_left():
+    for line in (
+        "[2026-12-17 05:56:19,123] INFO [KafkaServer id=1] started (kafka.server.KafkaServer)",
+        "INFO Principal = User:demo is Denied operation = READ from host = 10.0.0.1 on resource",
+        "java.lang.IllegalStateException: x\n\tat a.SecretToken.get(SecretToken.java:12)\n",
+        "TopicAuthorizationException: Not authorized to access topics: [orders]",
+        "ssl.keystore.type = PEM\n\tssl.key.password = \n\tzookeeper.session.timeout.ms = 18000\n",
+        "sessionid = 0x100000b8e2f0001, negotiated timeout = 18000, zxid 0x100000004",
+        "CN=kafka1.example.test,OU=brokers,O=payments, serial 4711, 1798761599999 ms",
+    ):
+        assert redact(line, RULES) == line
+
+
+RULE = {"name": "customer", "pattern": r"(customer )\d+", "hides": "customer «4711»", "spares": "x"}
+
+
+def write(folder, **changed):
+    """A file with one rule that is right but for what is changed; None leaves a key out."""
+    parts = {key: value for key, value in (RULE | changed).items() if value is not None}
+    lists = {key: [parts.pop(key)] for key in ("hides", "spares") if key in parts}
+    path = folder / "rules.yaml"
+    path.write_text(yaml.safe_dump([parts | lists], allow_unicode=True))
+    return path
+
+
+def test_rules_of_ones_own_come_on_top(tmp_path):
+    rules = load(write(tmp_path))
+    assert rules[:-1] == RULES
+    assert redact("customer 4711, password=x", rules) == f"customer {MASK}, password={MASK}"
+
+
+@pytest.mark.parametrize(
+    ("changed", "reason"),
+    [
+        ({"pattern": "(customer"}, "rule 'customer' does not compile"),
+        ({"pattern": ".*"}, "rule 'customer' could match everything"),
+        ({"pattern": "x*"}, "rule 'customer' could match everything"),
+        ({"pattern": r"\d+"}, "rule 'customer' could match everything"),
+        ({"pattern": r"[a-z]{4}"}, "rule 'customer' could match everything"),
+        ({"hides": None}, "rule 'customer' needs at least one test example in 'hides'"),
+        ({"spares": None}, "rule 'customer' needs at least one test example .* in 'spares'"),
+        ({"hides": "customer 4711"}, "rule 'customer' needs « and »"),
+        ({"hides": "customer «1»"}, "rule 'customer' needs « and »"),
+        ({"hides": "client «4711»"}, "rule 'customer' does not hide"),
+        ({"spares": "customer 1"}, "rule 'customer' masks .*, which is listed in 'spares'"),
+        ({"pattern": None}, "rule 'customer': pattern: Field required"),
+        ({"replace": "x"}, "rule 'customer': replace: Extra inputs"),
+        ({"name": "Customer 1"}, "rule 'Customer 1': name: "),
+        ({"name": "passwords"}, "rule 'passwords' is defined 2 times"),
+        ({"name": None}, "rule number 0: name: Field required"),
+    ],
+)
+def test_a_rule_that_cannot_be_trusted_is_refused_by_name(tmp_path, changed, reason):
+    path = write(tmp_path, **changed)
+    with pytest.raises(RuleError, match=reason) as refused:
+        load(path)
+    assert all(line.startswith(f"{path}: ") for line in str(refused.value).splitlines())
+
+
+@pytest.mark.parametrize("text", ["", "a: [", "- 1", "name: x", "\xff"])
+def test_a_file_without_rules_is_refused(tmp_path, text):
+    path = tmp_path / "rules.yaml"
+    path.write_bytes(text.encode("latin-1"))
+    with pytest.raises(RuleError, match=re.escape(str(path))):
+        load(path)
+    with pytest.raises(RuleError, match="No such file"):
+        load(tmp_path / "none.yaml")
+
+
+def test_what_decides_changes_the_folder():
+    changed = Rule.model_validate(RULE | {"hides": ["customer «4711»"], "spares": ["x"]})
+    assert Redactor(RULES).digest == Redactor(load()).digest
+    assert Redactor((*RULES, changed)).directory != Redactor(RULES).directory
+
+
+class Java:
+    """The redactor as the services run it."""
+
+    def __init__(self, folder, rules):
+        subprocess.run(["tar", "-xC", folder], input=Redactor(rules).archive(), check=True)
+        # It needs log4j; tests/lab has the whole.
+        (folder / "strongbox/RedactingLayout.java").unlink()
+        shutil.copy(DATA / "RedactLines.java", folder / "strongbox")
+        sources = map(str, (folder / "strongbox").glob("*.java"))
+        compiler = "jdk.compiler/com.sun.tools.javac.Main"
+        subprocess.run(
+            [*JAVA, "-m", compiler, "--release", "17", "-d", folder, *sources], check=True
+        )
+        self.process = subprocess.Popen(
+            [*JAVA, "-cp", folder, "strongbox.RedactLines"],
+            stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True,
+        )  # fmt: skip
+
+    def redact(self, text):
+
+        self.process.stdin.write(base64.b64encode(text.encode()).decode() + "\n")
+        self.process.stdin.flush()
+        answer = self.process.stdout.readline().rstrip("\n")
+        return answer if answer.startswith("!") else base64.b64decode(answer).decode()
+
+
+@pytest.fixture(scope="module")
+def java(tmp_path_factory):
+    if not java_compiles():
+        pytest.skip("no Java with a compiler")
+    slow = Rule(name="slow", pattern="(x+x+)+y", hides=("«xxxxy»",), spares=("x",))
+    made = Java(tmp_path_factory.mktemp("java"), (*RULES, slow))
+    yield made
+    made.process.terminate()
+    made.process.wait()
+
+
+def test_java_masks_what_python_masks(java):
+    @examples(200)
+    @given(st.one_of([logged(kind) for kind in KINDS]))
+    def agrees(case):
+        assert java.redact(case[0]) == redact(case[0], RULES)
+
+    agrees()
+
+
+def test_a_text_that_takes_too_long_is_not_let_through(java):
+    assert java.redact("x" * 60).startswith("! ")
+    assert java.redact("x") == "x"
+
+
+@pytest.mark.parametrize(
+    "unit",
+    ["a", "1", "4", " ", "\n", "-", "-----BEGIN PRIVATE KEY", "password", 'LoginModule required "',
+     "a@", "@a.", "AB12", "4111 ", "://", "://a:", "://a:@", "jdbc:a/", "eyJa.", "salt=",
+     "salt=[", '\\"', 'password\\', "password,a=,", "Invalid value ", " for configuration ",
+     f"Invalid value for configuration {'a' * 60}"],
+)  # fmt: skip
+def test_default_rules_are_quick_on_texts_made_to_be_slow(java, unit):
+    # As often as a rule that begins anew at each, and looks through all the rest, is found out by.
+    assert not java.redact(unit * min(5_000, 200_000 // len(unit))).startswith("!")

@@ -1,0 +1,395 @@
+"""CA keys in a real SoftHSM, a real OpenBao and moto's KMS."""
+
+# ruff: noqa: F811 - imported fixtures
+import json
+import shutil
+from pathlib import Path
+
+import pytest
+
+from strongbox.operator_io import atomic_write
+from strongbox.roles.custody import aws_kms
+from strongbox.roles.tls.key_services import reference
+from strongbox.roles.tls.key_services.service import remote_key
+from strongbox.roles.tls.pki import authority, ca_lifecycle, keys, manifest, profiles
+from strongbox.roles.tls.pki.authority import Stage
+from strongbox.roles.tls.pki.keys import KeyType
+from strongbox.roles.tls.pki.profiles import AuthorityName
+from strongbox.roles.tls.settings import TlsSettings
+from tests import softhsm, vault
+
+from .ca_directory import NOW, load, plant, snapshot
+from .ca_key_services import (  # noqa: F401
+    EVERYWHERE,
+    NAME,
+    SPEC,
+    Ca,
+    aws,
+    bao,
+    hsm,
+    killed,
+    new_process,
+    refused,
+    service,
+    transit,
+)
+from .test_messages_bundles import INVENTORY, ORDERS, site  # noqa: F401
+from .tls_support import CLUSTER, YEAR
+
+
+@EVERYWHERE
+@pytest.mark.parametrize("key_type", KeyType)
+def test_a_service_issues_and_the_directory_has_no_key(tmp_path, service, key_type):
+    ca = Ca(tmp_path, service).init(key_type=key_type)
+    ca.issue()
+    ca.manifest().prove(ca.keyring())
+    assert not list(ca.folder.glob("*.age"))
+    found = ca.check()
+    assert not (found.wrong or found.unclear or found.off)
+    assert f"in {ca.service} cannot be exported" in str(found.seen)
+
+
+def test_a_ca_moves_through_all_services_and_back(tmp_path, hsm, transit, aws):
+    ca = Ca(tmp_path, None).init()
+    assert "files that the CA passphrase decrypts" in ca.check().off[0] and not ca.check().seen
+    with refused("set tls_ca_old_key_files"):
+        Ca(tmp_path, hsm).announce()
+    ca = Ca(tmp_path, hsm, tls_ca_old_key_files=True)
+    assert "can be exported with the passphrase: rotate this CA" in ca.check().wrong[0]
+    ca.rotate()
+    assert "key of a retired CA: remove it" in ca.check().wrong[0]
+    for old, new in ((hsm, transit), (transit, aws), (aws, None)):
+        with refused("add it to tls_ca_old_key_services"):
+            Ca(tmp_path, new).announce()
+        Ca(tmp_path, new, tls_ca_old_key_services=[old]).rotate()
+        Ca(tmp_path, new).issue()
+
+
+@EVERYWHERE
+def test_the_signature_of_another_key_is_refused(tmp_path, service):
+    ca = Ca(tmp_path, service).init()
+    other = load(ca.folder).current(AuthorityName.CLIENTS, NOW).reference.name
+    key = remote_key(ca.service, other, ca.current.certificate.public_key())
+    with refused("does not match the CA certificate"):
+        profiles.issue(SPEC, ca.current.certificate, key, YEAR, NOW)
+
+
+@pytest.mark.parametrize(
+    "change", [{"id": "0" * 16}, {"id": "../other"}, {"service": "vault"}, {"format": 6}]
+)
+def test_an_edited_reference_is_refused(tmp_path, hsm, change):
+    ca = Ca(tmp_path, hsm).init()
+    path = ca.current.key_path
+    path.write_text(json.dumps(json.loads(path.read_text()) | change))
+    with refused("no signature for cluster-g1.key.json|is damaged"):
+        ca.manifest()
+
+
+def test_a_former_passphrase_proves_nothing(tmp_path, hsm):
+    Ca(tmp_path, None).init()
+    ca = Ca(tmp_path, hsm)
+    with refused("is a key file"):
+        ca.manifest().prove(ca.keyring())
+
+
+def test_a_wrong_pin_is_tried_once(tmp_path, hsm):
+    asked = tmp_path / "asked"
+    del hsm["pin_file"]
+    ca = Ca(tmp_path, hsm | {"pin_command": ["sh", "-c", f"echo >>{asked}; echo wrong-pin"]})
+    for _ in range(3):
+        with refused("PinIncorrect") as error:
+            ca.init()
+    assert asked.read_text() == "\n" and "wrong-pin" not in str(error.value)
+    assert not snapshot(ca.folder)
+
+
+def test_no_pin_is_tried_on_the_last_attempt(tmp_path, hsm):
+    (path,) = tmp_path.glob("tokens/*/token.object")
+    data = bytearray(path.read_bytes())
+    flags = data.index(bytes.fromhex("000000008000534b")) + 16  # CKA_OS_TOKENFLAGS
+    data[flags + 5] |= 0x02  # CKF_USER_PIN_FINAL_TRY
+    path.write_bytes(data)
+    with refused("no PIN was tried"):
+        Ca(tmp_path, hsm).init()
+
+
+@pytest.mark.filterwarnings("error::pytest.PytestUnraisableExceptionWarning")
+def test_a_closed_session_is_opened_again(tmp_path, hsm):
+    ca = Ca(tmp_path, hsm).init()
+    ca.service._session.close()
+    ca.issue()
+
+
+@pytest.mark.parametrize(
+    ("service", "away"),
+    [
+        ("hsm", {"token": "absent"}),
+        ("hsm", {"pkcs11": "/absent.so"}),
+        ("transit", {"address": "https://127.0.0.1:1"}),
+        ("aws", {"endpoint": "http://127.0.0.1:1"}),
+    ],
+    indirect=["service"],
+)
+def test_an_unreachable_service_changes_nothing(tmp_path, service, away, monkeypatch):
+    monkeypatch.setattr(aws_kms, "ATTEMPTS", 1)
+    with refused("PKCS#11 token|transit engine|AWS KMS"):
+        Ca(tmp_path, service | away).init()
+    assert not snapshot(tmp_path / "ca")
+    before = snapshot(Ca(tmp_path, service).init().folder)
+    ca = Ca(tmp_path, service | away)
+    with refused("PKCS#11 token|transit engine|AWS KMS"):
+        ca.announce()
+    assert snapshot(ca.folder) == before
+    assert ca.check().unclear and not ca.check().seen
+
+
+@EVERYWHERE
+def test_a_killed_command_is_finished(tmp_path, service, monkeypatch, caplog):
+    ca = Ca(tmp_path, service)
+    killed(monkeypatch, ca_lifecycle, "self_signed", ca.init)
+    left = reference.read(ca.folder / "cluster-g1.key.json", CLUSTER)
+    assert ca.init().current.reference == left
+    # A rotation takes no key that someone may have signed with beforehand.
+    killed(monkeypatch, ca_lifecycle, "self_signed", ca.announce)
+    left = reference.read(ca.folder / "cluster-g2.key.json", CLUSTER)
+    assert ca.announce().reference != left
+    assert ca.service.destroy_command(left.name, unfinished=True) in caplog.text
+
+
+@pytest.mark.parametrize(
+    ("key", "reason"),
+    [
+        ({"type": "aes256-gcm96"}, "not of type"),
+        ({"type": "ecdsa-p256", "exportable": True}, "is exportable"),
+    ],
+)
+def test_an_unsuitable_key_of_that_name_is_refused(
+    tmp_path, transit, bao, monkeypatch, key, reason
+):
+    ca = Ca(tmp_path, transit)
+    killed(monkeypatch, ca.service, "create", ca.init)
+    bao.call(
+        f"transit/keys/{reference.read(ca.folder / 'cluster-g1.key.json', CLUSTER).name}", **key
+    )
+    with refused(reason):
+        ca.init()
+
+
+def test_changes_to_a_key_in_vault(tmp_path, transit, bao):
+    ca = Ca(tmp_path, transit).init()
+    key = f"transit/keys/{ca.current.reference.name}"
+    bao.call(f"{key}/rotate")
+    ca.issue()
+    bao.call(f"{key}/config", exportable=True, min_encryption_version=2)
+    assert "is exportable" in ca.check().wrong[0]
+    with refused("min_encryption_version"):
+        ca.issue()
+
+
+def test_a_deleted_key_is_replaced_only_when_declared_lost(tmp_path, transit, bao, monkeypatch):
+    ca = Ca(tmp_path, transit).init()
+    old = ca.current
+    vault.as_printed(bao, ca.service.destroy_command(old.reference.name), tmp_path)
+    assert "in no declared key service" in ca.check().wrong[0]
+    for options in ({}, {"lost": [old.id]}):  # the latter without a host that vouches
+        with refused("has no key"):
+            ca.announce(**options)
+    options = {"lost": [old.id], "anchors": [old.certificate]}
+    record_loss = manifest.record_loss
+    with monkeypatch.context() as patch, pytest.raises(ZeroDivisionError):
+        patch.setattr(manifest, "record_loss", lambda *given: record_loss(*given) or 1 / 0)
+        ca.announce(**options)
+    new = ca.announce(**options)
+    assert ca.announce(**options) == new
+    assert ca.manifest().unproven([old.certificate]) == [new]
+    ca.manifest().prove(ca.keyring(), [old.certificate])
+    # The successor is lost too.
+    last = ca.announce(lost=[old.id, new.id], anchors=[old.certificate, new.certificate])
+    ca_lifecycle.advance(last, Stage.ISSUING)
+    ca.issue()
+
+
+def test_a_ca_goes_on_issuing_if_its_lost_successor_cannot_be_replaced(tmp_path, hsm, monkeypatch):
+    ca = Ca(tmp_path, hsm).init()
+    old, lost = ca.current, ca.announce()
+    softhsm.destroy(ca.service, lost.reference.name)
+    options = {"lost": [lost.id], "anchors": [old.certificate]}
+    killed(monkeypatch, ca.service, "create", lambda: ca.announce(**options))
+    ca.issue()
+    killed(monkeypatch, ca_lifecycle, "advance", lambda: ca.announce(**options))
+    ca.issue()
+    new = ca.announce(**options)
+    assert ca.manifest().prove(ca.keyring(), [old.certificate]).signers == [new]
+
+
+def test_a_second_loss_before_any_host_trusts_the_successor(tmp_path, hsm):
+    ca = Ca(tmp_path, hsm).init()
+    old = ca.current
+    shutil.copytree(ca.folder, tmp_path / "git")
+    options = {"lost": [old.id], "anchors": [old.certificate]}
+    new = ca.announce(**options)
+    for item in (old, new):
+        softhsm.destroy(ca.service, item.reference.name)
+    with refused("restore the CA directory from Git as it was before this rotation"):
+        ca.announce(lost=[old.id, new.id], anchors=[old.certificate])
+    shutil.rmtree(ca.folder)
+    shutil.copytree(tmp_path / "git", ca.folder)
+    ca_lifecycle.advance(ca.announce(**options), Stage.ISSUING)
+    ca.issue()
+
+
+def test_a_loss_is_not_recorded_over_another_commands_signature(tmp_path, hsm):
+    ca = Ca(tmp_path, hsm).init()
+    found, key = ca.manifest(), ca.keyring().key(ca.current)
+    with atomic_write.locked(ca.folder), refused("another command is signing"):
+        manifest.record_loss(found, [ca.current], {}, key)
+    manifest.add(load(ca.folder), NAME, ca.keyring(), NOW, {"output a b": ""})
+    with refused("another command is signing"):
+        manifest.record_loss(found, [ca.current], {}, key)
+
+
+def test_a_previous_manifest_hides_no_damage(tmp_path):
+    ca = Ca(tmp_path, None).init()
+    path = manifest.path_of(ca.folder, NAME)
+    shutil.copy(path, manifest.previous_path_of(ca.folder, NAME))
+    path.write_text("junk")
+    with refused("is damaged"):
+        ca.manifest()
+
+
+def test_a_key_that_was_imported_into_the_hsm_proves_no_ca(tmp_path, hsm):
+    ca = Ca(tmp_path, hsm).init()
+    found, old = ca.manifest(), ca.current
+    key = plant(ca.folder, NAME, 2, Stage.ANNOUNCED)
+    (ca.folder / "cluster-g2.key.age").unlink()
+    path = ca.folder / "cluster-g2.key.json"
+    named = reference.new(path, CLUSTER, "pkcs11")
+    path.write_bytes(named.encode())
+    softhsm.import_key(ca.service, named.name, key)
+    entries = manifest.generation_entries(load(ca.folder).successor(NAME))
+    manifest.record_loss(found, [old], entries, key)
+    with refused("was imported, so it does not prove cluster-g2.announced.crt"):
+        ca.manifest().prove(ca.keyring(), [old.certificate])
+
+
+def test_two_keys_of_one_name_in_the_hsm_are_refused(tmp_path, hsm):
+    ca = Ca(tmp_path, hsm).init()
+    softhsm.import_key(ca.service, ca.current.reference.name, keys.generate(KeyType.EC_P256))
+    with refused("has several keys named"):
+        ca.issue()
+    assert ca.check().seen.count == 1  # the session still works
+
+
+@pytest.mark.parametrize(
+    ("change", "reason"),
+    [
+        ({"token": "Kafka"}, r"'Kafka' is not among the tokens of .* \('kafka'\): correct 'token'"),
+        ({"pkcs11": "/absent.so"}, "the library /absent.so .* does not exist"),
+        ({"pin": "1234"}, "tls_ca_key_service: 'pin' is not a setting"),
+    ],
+)
+def test_a_mistake_in_the_hsm_settings_is_named(tmp_path, hsm, change, reason):
+    with refused(reason):
+        Ca(tmp_path, hsm | change).init()
+
+
+def test_a_forged_loss_proves_no_successor(tmp_path, hsm):
+    ca = Ca(tmp_path, hsm).init()
+    found, old = ca.manifest(), ca.current
+    key = plant(ca.folder, NAME, 2, Stage.ANNOUNCED)
+    entries = manifest.generation_entries(load(ca.folder).successor(NAME))
+    manifest.record_loss(found, [old], entries, key)
+    with refused("cluster-g2.key.age is a key file"):
+        ca.manifest().prove(ca.keyring(), [old.certificate])
+    ca = Ca(tmp_path, hsm, tls_ca_old_key_files=True)
+    with refused("cluster-g2.announced.crt"):
+        ca.manifest().prove(ca.keyring(), [old.certificate])
+
+
+def test_the_vault_policies_as_printed(tmp_path, transit, bao):
+    transit |= {"vault": "kafka-ca"}
+    vault.as_printed(bao, "set -e\n" + Ca(tmp_path, transit).service.policy(CLUSTER), tmp_path)
+
+    def allowed(*uses):
+        policies = [f"strongbox-{CLUSTER}-ca-{use}" for use in uses]
+        token = bao.call("auth/token/create", policies=policies)["auth"]["client_token"]
+        file = softhsm.secret_file(tmp_path / "-".join(uses), token)
+        return Ca(tmp_path, transit | {"token_file": file})
+
+    creator = allowed("sign", "create").init()
+    before = snapshot(creator.folder)
+    allowed("sign").issue()
+    found = allowed("read").check()
+    assert found.seen.count == 2 and not (found.wrong or found.unclear)
+    key = creator.current.reference.name
+    for denied in (
+        allowed("sign").announce,
+        allowed("read").issue,
+        lambda: creator.service.create("strongbox_other_cluster-g1_0", KeyType.EC_P256),
+        lambda: creator.service._ask("keys", f"{key}/config", {"exportable": "true"}),
+        lambda: creator.service._ask("keys", f"{key}0/import", {"ciphertext": "AAAA"}),
+        lambda: creator.service._ask("sign", key, {"input": "AAAA", "prehashed": "true"}),
+    ):
+        with refused("HTTP 403"):
+            denied()
+    assert snapshot(creator.folder) == before
+
+
+def test_the_stored_format_opens():
+    found = authority.load(Path(__file__).parents[3] / "data/format-5/ca-key-service", CLUSTER)
+    old, new = found.generations[NAME]
+    assert new.reference.name.startswith("strongbox_payments_cluster-g2_")
+    own = manifest.load(found, NAME, new.certificate.not_valid_before_utc)
+    assert (own.lost, own.signers) == ([old], [new])
+    # What an earlier release looks for, and refuses the directory without.
+    assert not list(found.folder.glob("*.key.age"))
+
+
+@pytest.mark.parametrize(
+    "service",
+    [
+        {},
+        {"pkcs11": "ca/lib.so", "token": "a", "pin_file": "b"},
+        {"pkcs11": "/lib.so", "token": "a"},
+        {"vault": "transit", "address": "http://vault.test"},
+        {"aws_kms": "eu-central-1", "token": "a"},
+    ],
+)
+def test_bad_settings_are_refused(service):
+    with refused("tls_ca_key_service"):
+        TlsSettings.load({"tls_ca_key_service": service})
+
+
+def test_two_declarations_share_no_login():
+    token = {"pkcs11": "/lib.so", "token": "a", "pin_file": "b"}
+    engine = {"vault": "transit", "address": "https://vault.test"}
+
+    def declare(new, **old):
+        TlsSettings.load({"tls_ca_key_service": new, "tls_ca_old_key_services": [new | old]})
+
+    with refused("declared twice"):
+        declare(token, pin_file="c")
+    with refused("would both be sent the secret in ~/.vault-token"):
+        declare(engine, address="https://old.test")
+    declare(token, token="old")
+    declare(engine, vault="old")
+    declare(engine, address="https://old.test", token_file="old")
+
+
+def test_commands_need_no_passphrase(site, tmp_path, hsm, monkeypatch):
+    shutil.rmtree("ca")
+    site.settings |= {"tls_ca_key_service": hsm, "metrics_port": 9100}
+    site.declare(orders=ORDERS)
+    monkeypatch.setattr(authority, "read", lambda _: pytest.fail("the passphrase was read"))
+    for command, said in {
+        "ca init": "clients-g1: key strongbox_payments_clients-g1_",
+        "ca show": "cluster-g1: key strongbox_payments_cluster-g1_",
+        "ca policy": "C_Sign",
+        "client payments": "",  # a writer, whose key is signed into the manifest
+        "client ann --operator": "",
+        "messages settings billing": "",
+        "metrics": "",
+        "ca sign": "nothing to do",
+    }.items():
+        result = site.run(*command.split(), *INVENTORY)
+        assert result.exit_code == 0 and said in result.output, result.output

@@ -1,0 +1,224 @@
+"""What asks a company's signer, against the real OpenBao; what a command answers is judged in
+tests/fake/test_external_ca.py."""
+
+import os
+import re
+import signal
+from dataclasses import replace
+from functools import partial
+from pathlib import Path
+
+import pytest
+from cryptography import x509
+from cryptography.hazmat.primitives import hashes
+from cryptography.hazmat.primitives.serialization import Encoding
+
+from strongbox.engine.settings import SettingsError
+from strongbox.roles.tls.pki import external_signer, keys, keystores, profiles
+from strongbox.roles.tls.pki.external_ca import External
+from strongbox.roles.tls.pki.external_signer import SignerError
+from strongbox.roles.tls.pki.keys import KeyType
+from strongbox.roles.tls.settings import TlsSettings
+from tests import signing_ca
+from tests.signing_ca import DAY, pem
+from tests.vault import as_printed, certificate, company_pki, running, server_side, serving
+
+from .tls_support import NOW
+
+EXAMPLES = Path(__file__).parents[4] / "docs" / "examples"
+SPEC = profiles.broker_client_listener("payments", "kafka1.bank.test", ["10.0.0.1", "8.8.8.8"])
+
+
+def request(spec):
+    names = x509.SubjectAlternativeName(spec.general_names)
+    asked = x509.CertificateSigningRequestBuilder().subject_name(spec.subject)
+    asked = asked.add_extension(names, False).sign(keys.generate(KeyType.EC_P256), hashes.SHA256())
+    return asked.public_bytes(Encoding.PEM)
+
+
+@pytest.fixture(scope="module")
+def bao(tmp_path_factory):
+    with running(tmp_path_factory.mktemp("bao")) as server:
+        company_pki(server, "bank.test", "1h")
+        yield server
+
+
+def by_vault(bao, days=None, **settings):
+    given = {"vault": "pki/sign/kafka", "address": bao.address, "ca_file": str(bao.ca), **settings}
+    return external_signer.of(
+        TlsSettings.load({"tls_external_signer": given}).external_signer, days
+    )
+
+
+def secret_file(folder, text):
+    path = folder / "secret"
+    path.write_text(text)
+    path.chmod(0o600)
+    return str(path)
+
+
+def test_vault_signs(bao, tmp_path):
+    outside = External(Path("external"), "kafka1.bank.test", (), at_once=True)
+    spec = replace(SPEC, addresses=("10.0.0.1",))
+    # The role refuses addresses, so what is no application's way in is left out.
+    asked = request(outside.asked_for(spec))
+    with pytest.raises(SignerError, match="IP"):
+        by_vault(bao, token_file=secret_file(tmp_path, bao.token("-policy=kafka")))(
+            request(spec), {}
+        )
+    bao.call("auth/approle/role/strongbox", token_policies=["kafka"])
+    role = bao.call("auth/approle/role/strongbox/role-id", "GET")["data"]["role_id"]
+    secret = bao.call("auth/approle/role/strongbox/secret-id")["data"]["secret_id"]
+    login = {"role_id": role, "secret_id_file": secret_file(tmp_path, secret)}
+    answer = keystores.read_delivered(by_vault(bao, **login)(asked, {}))
+    assert keys.spki_sha256(answer[0]) == keys.spki_sha256(x509.load_pem_x509_csr(asked))
+    assert [profiles.common_name(item.subject) for item in answer[1:]] == [
+        "Bank servers",
+        "Bank root",
+    ]
+
+
+def test_what_vault_refuses_is_told_without_the_token(bao, tmp_path):
+    token = bao.token("-policy=default")
+    ask = by_vault(bao, token_file=secret_file(tmp_path, token))
+    with pytest.raises(SignerError, match="needs a policy with `update` on that path") as refused:
+        ask(request(SPEC), {})
+    assert token not in str(refused.value)
+    with pytest.raises(SignerError, match=r"is not trusted.*tls_external_signer\.ca_file"):
+        by_vault(bao, ca_file="", token_file=secret_file(tmp_path, token))(request(SPEC), {})
+    with pytest.raises(SignerError, match=r"tls_external_signer\.ca_file /absent"):
+        by_vault(bao, ca_file="/absent")
+
+
+def role(bao, tmp_path, name, mount="pki", **settings):
+    """The signer's settings for a new role."""
+    names = {"allowed_domains": ["bank.test"], "allow_subdomains": True, "allow_ip_sans": True}
+    bao.call(f"{mount}/roles/{name}", **names, **settings)
+    policy = f'path "{mount}/sign/{name}" {{ capabilities = ["update"] }}'
+    bao.call(f"sys/policies/acl/{name}", policy=policy)
+    token = secret_file(tmp_path, bao.token(f"-policy={name}"))
+    return {"vault": f"{mount}/sign/{name}", "token_file": token}
+
+
+def test_the_role_in_the_manual_signs(bao, tmp_path):
+    page = (EXAMPLES.parent / "external-ca.md").read_text()
+    (commands,) = re.findall(r"(?s)```sh\n(vault write.*?)```", page)
+    commands = f"export VAULT_ADDR={bao.address}\n{commands}"
+    as_printed(bao, commands.replace("kafka", "manual"), tmp_path)
+    token = secret_file(tmp_path, bao.token("-policy=manual"))
+    asked = request(profiles.broker_client_listener("payments", "kafka1.example.com"))
+    answer = by_vault(bao, vault="pki/sign/manual", token_file=token)(asked, {})
+    made = keystores.read_delivered(answer)[0]
+    assert (made.not_valid_after_utc - made.not_valid_before_utc).days == 90
+
+
+def test_a_role_for_rsa_keys_is_told_with_the_fix(bao, tmp_path):
+    with pytest.raises(SignerError, match="keys of type rsa: set key_type=any on the PKI role"):
+        by_vault(bao, **role(bao, tmp_path, "rsa"))(request(SPEC), {})
+
+
+@pytest.mark.parametrize("mount", ["pki", "empty"])
+def test_a_missing_issuer_is_no_passing_fault(bao, tmp_path, mount):
+    if mount == "empty":
+        bao.call("sys/mounts/empty", type="pki")
+    reference = {"issuer_ref": "gone"} if mount == "pki" else {}
+    settings = role(bao, tmp_path, f"no-issuer-{mount}", mount, key_type="any", **reference)
+    with pytest.raises(SignerError, match=r"HTTP 500.*issuer.*: give the PKI mount") as refused:
+        by_vault(bao, **settings)(request(SPEC), {})
+    assert "later" not in str(refused.value) and "\\n" not in str(refused.value)
+
+
+@pytest.mark.parametrize(
+    ("days", "limit", "signed"),
+    [(None, "2400h", 3), (90, "2400h", 90), (365, "2400h", 100), (3000, "87600h", 3)],
+    ids=["the role's default", "as requested", "the role's limit", "beyond the CA's expiry"],
+)
+def test_vault_is_asked_for_the_lifetime(bao, tmp_path, days, limit, signed):
+    settings = role(bao, tmp_path, "days", key_type="any", ttl="72h", max_ttl=limit)
+    made = keystores.read_delivered(by_vault(bao, days, **settings)(request(SPEC), {}))[0]
+    assert (made.not_valid_after_utc - made.not_valid_before_utc).days == signed
+
+
+def test_a_lifetime_is_requested_only_if_it_is_set():
+    assert TlsSettings.load({}).external_days is None
+    assert TlsSettings.load({"tls_leaf_days": 365}).external_days == 365
+
+
+def test_a_command_that_is_not_there():
+    settings = TlsSettings.load({"tls_external_signer": {"command": "/absent its-token"}})
+    with pytest.raises(SignerError) as refused:
+        external_signer.of(settings.external_signer)(b"", {})
+    assert str(refused.value) == (
+        "'/absent': No such file or directory: set tls_external_signer.command to an executable "
+        "on this machine"
+    )
+
+
+def test_a_command_that_nobody_here_may_end_holds_nobody_up(monkeypatch):
+    """Such as one that sudo runs."""
+    end, left = os.killpg, []
+
+    def refuse(group, _):
+        left.append(group)
+        raise PermissionError
+
+    monkeypatch.setattr(os, "killpg", refuse)
+    settings = TlsSettings.load({"tls_external_signer": {"command": "sleep 60", "timeout_s": 1}})
+    with pytest.raises(SignerError, match="'sleep' timed out after 1 s"):
+        external_signer.of(settings.external_signer)(b"", {})
+    end(*left, signal.SIGKILL)  # it still runs
+
+
+def test_a_folder_for_temporary_files_that_is_full(monkeypatch):
+    monkeypatch.setattr(external_signer, "TemporaryFile", partial(open, "/dev/full", "r+b", 0))
+    settings = TlsSettings.load({"tls_external_signer": {"command": "true"}})
+    with pytest.raises(SignerError, match="'true': No space left on device"):
+        external_signer.of(settings.external_signer)(b"request", {})
+
+
+def test_the_example_for_a_service_of_the_company(tmp_path):
+    """docs/examples/sign-by-https, with another address and file."""
+    own = signing_ca.root("Bank root", NOW - DAY)
+
+    def answer(path, headers, asked):
+        if headers.get("Authorization") != "Bearer word" or "host=kafka1" not in path:
+            return 403, b"<html>Who are you?</html>"
+        return 200, pem(own.sign(asked, NOW - DAY))
+
+    server = certificate(tmp_path, "127.0.0.1")
+    known_by = f'cacert = "{server}"\nheader = "Authorization: Bearer '
+    config = secret_file(tmp_path, f'{known_by}word"')
+    example = (EXAMPLES / "sign-by-https").read_text()
+    assert "/etc/kafka-strongbox/secrets/signer" in example
+    with serving(answer, server_side(server), read=bytes) as address:
+        script = tmp_path / "sign"
+        script.write_text(
+            example.replace("https://ca.example.com", address).replace(
+                "/etc/kafka-strongbox/secrets/signer", config
+            )
+        )
+        script.chmod(0o755)
+        settings = TlsSettings.load({"tls_external_signer": {"command": str(script)}})
+        sign = external_signer.of(settings.external_signer)
+        asked = request(SPEC)
+        signed = keystores.read_delivered(sign(asked, {"STRONGBOX_HOST": "kafka1.bank.test"}))
+        assert keys.spki_sha256(signed[0]) == keys.spki_sha256(x509.load_pem_x509_csr(asked))
+        secret_file(tmp_path, f'{known_by}other"')
+        with pytest.raises(SignerError, match=r"exit code 22: curl: .*403"):
+            sign(asked, {"STRONGBOX_HOST": "kafka1.bank.test"})
+
+
+@pytest.mark.parametrize(
+    ("given", "reason"),
+    [
+        ({}, "either 'command' or 'vault'"),
+        ({"command": "sign", "vault": "pki/sign/kafka"}, "either 'command' or 'vault'"),
+        ({"vault": "pki/kafka", "address": "https://vault.test"}, "MOUNT/sign/ROLE"),
+        ({"vault": "pki/sign/kafka", "address": "http://vault.test"}, "https://HOST:PORT"),
+        ({"command": "sign", "role_id": "kafka"}, "both 'role_id' and 'secret_id_file'"),
+        ({"command": "sign 'it"}, "unbalanced quotes"),
+    ],
+)
+def test_refused_settings(given, reason):
+    with pytest.raises(SettingsError, match=reason):
+        TlsSettings.load({"tls_external_signer": given})

@@ -1,0 +1,406 @@
+"""That the stores are what Java, OpenSSL and Python read, and refuse what they must."""
+
+import datetime
+import json
+import shutil
+import ssl
+import subprocess
+import time
+from dataclasses import replace
+from functools import cache, partial
+from pathlib import Path
+from types import SimpleNamespace
+
+import pytest
+from cryptography.hazmat.primitives.serialization import pkcs12
+
+from strongbox.engine.facts import END
+from strongbox.engine.host.probe_dispatcher import plain
+from strongbox.roles.tls.facts import ClockAhead, read_stores, stores_question
+from strongbox.roles.tls.host import stores as on_host
+from strongbox.roles.tls.pki import keys, keystores, profiles
+from strongbox.roles.tls.pki.keys import KeyType
+from strongbox.roles.tls.pki.keystores import StoreError, StoreType
+from strongbox.roles.tls.pki.profiles import AuthorityName
+from strongbox.roles.tls.store_diff import StoreObservation
+from tests.examples import takes_long
+from tests.speed import JAVA
+
+from .tls_support import CLUSTER, YEAR, build, canary, make_authority
+
+# Python, OpenSSL and Java look at the real clock.
+NOW = datetime.datetime.now(datetime.UTC)
+ISSUERS = {name: make_authority(name, now=NOW) for name in AuthorityName}
+SECOND_CLUSTER, _ = make_authority(AuthorityName.CLUSTER, 2, now=NOW)
+DATA = Path(__file__).parents[3] / "data"
+
+needs_keytool = pytest.mark.skipif(not shutil.which("keytool"), reason="no keytool (JRE)")
+needs_openssl = pytest.mark.skipif(not shutil.which("openssl"), reason="no openssl")
+
+
+@pytest.fixture(scope="module", autouse=True)
+def one_rsa_key():
+    """Each takes a second."""
+    made = {KeyType.EC_P256: keys.generate, KeyType.RSA_3072: cache(keys.generate)}
+    with pytest.MonkeyPatch.context() as patch:
+        patch.setattr(profiles, "generate", lambda key_type: made[key_type](key_type))
+        yield
+
+
+def issue(spec):
+    item, key = ISSUERS[spec.authority]
+    return profiles.issue(spec, item.certificate, key, YEAR, NOW)
+
+
+class Files:
+    """A store's files in a folder of its own."""
+
+    def __init__(self, folder, spec, store_type):
+        folder.mkdir(mode=0o700)
+        self.leaf = issue(spec)
+        self.stores = build(store_type, self.leaf, [ISSUERS[spec.authority][0].certificate])
+        self.paths = keystores.paths(str(folder / "store"), store_type)
+        Path(self.paths.keystore).write_bytes(self.stores.keystore)
+        Path(self.paths.truststore).write_bytes(self.stores.truststore)
+        if self.paths.password:
+            Path(self.paths.password).write_text(self.stores.password)
+
+
+def test_paths():
+    base = "/srv/strongbox/kafka/tls/internal"
+    assert keystores.paths(base, StoreType.PEM).all() == [f"{base}.pem", f"{base}-trust.pem"]
+    assert keystores.paths(base, StoreType.PKCS12).all() == [
+        f"{base}.p12",
+        f"{base}-trust.p12",
+        f"{base}.password",
+    ]
+
+
+@pytest.mark.parametrize("key_type", KeyType)
+def test_keystores_read_back(key_type):
+    made = issue(replace(profiles.client(CLUSTER, "orders"), key_type=key_type))
+    data = keystores.pem_keystore(made)
+    assert data.startswith(b"-----BEGIN PRIVATE KEY-----"), "the key comes first"
+    assert keystores.read_pem(data) == (made.certificate,)
+    built = build(StoreType.PKCS12, made, [SECOND_CLUSTER.certificate])
+    assert keystores.read_pkcs12(built.keystore, built.password) == (made.certificate,)
+
+
+def test_truststores_read_back_in_both_kinds():
+    trusted = (SECOND_CLUSTER.certificate, ISSUERS[AuthorityName.CLUSTER][0].certificate)
+    password = canary()
+    assert keystores.read_pem(keystores.pem_truststore(trusted)) == trusted
+    read = keystores.read_pkcs12(keystores.pkcs12_truststore(trusted, password), password)
+    assert keystores.fingerprints(read) == keystores.fingerprints(trusted)
+
+
+def test_passwords_are_long_distinct_and_plain():
+    passwords = {keystores.new_password() for _ in range(100)}
+    assert len(passwords) == 100
+    for password in passwords:
+        assert len(password) >= 24
+        assert password.replace("-", "a").replace("_", "a").isalnum()
+
+
+@pytest.mark.parametrize(
+    "data",
+    [b"", b"garbage", b"-----BEGIN CERTIFICATE-----\nAAAA\n-----END CERTIFICATE-----\n"],
+)
+def test_unreadable_pem(data):
+    with pytest.raises(StoreError):
+        keystores.read_pem(data)
+
+
+def test_authorities_of_one_name_have_aliases_of_their_own():
+    """Java keeps one entry for each alias, so a shared one would drop an authority."""
+    twins = [make_authority(AuthorityName.CLUSTER, now=NOW)[0].certificate for _ in range(2)]
+    data = keystores.pkcs12_truststore(twins, "a password of some length")
+    read = pkcs12.load_pkcs12(data, b"a password of some length").additional_certs
+    aliases = [(entry.friendly_name or b"").decode() for entry in read]
+    assert len(set(aliases)) == 2
+    assert all(alias == alias.lower() for alias in aliases)
+
+
+def test_unreadable_pkcs12_shows_no_password():
+    password, wrong = canary(), canary()
+    data = keystores.pkcs12_truststore([SECOND_CLUSTER.certificate], password)
+    for broken, word in ((data, wrong), (data[:-40], password), (b"", password), (data, "\0")):
+        with pytest.raises(StoreError) as error:
+            keystores.read_pkcs12(broken, word)
+        assert password not in str(error.value) and wrong not in str(error.value)
+        assert error.value.__cause__ is None
+
+
+@needs_keytool
+@needs_openssl
+def test_a_host_gives_stores_the_password_that_it_has(tmp_path):
+    """Their password is on the host only, so the host makes them of what comes without it."""
+    made, password = issue(profiles.broker_internal(CLUSTER, "kafka1")), tmp_path / "password"
+    password.write_text(canary())
+    trusted = (SECOND_CLUSTER.certificate, ISSUERS[AuthorityName.CLUSTER][0].certificate)
+    came = {
+        "key": keystores.pem_keystore(made),
+        "trust": keystores.truststore(StoreType.PKCS12, trusted),
+    }
+    java = shutil.which("java") or ""
+    for name, command in (
+        ("key", partial(keystores.key_command, str(password))),
+        ("trust", partial(keystores.trust_command, java, str(password))),
+    ):
+        source, target = tmp_path / name, tmp_path / f"{name}.p12"
+        source.write_bytes(came[name])
+        words = command(str(source), str(target))
+        assert password.read_text() not in " ".join(words)
+        subprocess.run(words, check=True, capture_output=True)
+    listed = keytool(str(tmp_path / "key.p12"), str(password))
+    assert "PrivateKeyEntry" in listed and keystores.ALIAS in listed
+    read = {
+        name: keystores.read_pkcs12((tmp_path / f"{name}.p12").read_bytes(), password.read_text())
+        for name in came
+    }
+    assert read["key"] == (made.certificate,)
+    assert {*read["trust"]} == {*trusted}, "keytool takes over what Java trusts, and nothing else"
+
+
+def keytool(path, password_file):
+    result = subprocess.run(
+        "keytool -J-XX:TieredStopAtLevel=1 -J-XX:+UseSerialGC -J-Duser.language=en "
+        f"-list -storetype PKCS12 -storepass:file {password_file} "
+        f"-keystore {path}".split(),
+        stdout=subprocess.PIPE,
+        stderr=subprocess.STDOUT,
+        text=True,
+        check=False,
+    )
+    assert result.returncode == 0, result.stdout
+    return result.stdout
+
+
+def asked(*bases, store_type):
+    def paths(base):
+        return keystores.paths(base, store_type)
+
+    of = SimpleNamespace(stores=bases, type_of=lambda _: store_type, paths=paths)
+    return stores_question(of).arguments["asked"].arguments
+
+
+def observed(*bases, store_type):
+    """What a host tells, read and as it travels."""
+    there = on_host.stores(*asked(*bases, store_type=store_type))
+    return read_stores(there), json.dumps(there, default=plain)
+
+
+@needs_openssl
+@pytest.mark.parametrize("store_type", StoreType)
+def test_a_host_says_what_its_stores_hold_and_no_secret(tmp_path, store_type):
+    files = Files(tmp_path / "two words", profiles.zookeeper_server(CLUSTER, "zk1"), store_type)
+    base, absent = str(tmp_path / "two words/store"), str(tmp_path / "absent")
+    new = keys.generate(KeyType.EC_P256)
+    Path(keystores.new_key(base)).write_bytes(keys.to_pem(new))
+    seen, said = observed(base, absent, store_type=store_type)
+    store = seen.stores[base]
+    trusted = ISSUERS[AuthorityName.ZOOKEEPER][0].certificate
+    assert store.keystore and store.truststore
+    assert store.chain == (files.leaf.certificate,)
+    assert store.trusted == (trusted,)
+    assert store.key_spki_sha256 == keys.spki_sha256(files.leaf.key)
+    assert store.asked == keys.spki_sha256(new)
+    assert not store.left_over
+    assert seen.stores[absent] == StoreObservation()
+    assert set(seen.files) == set(files.paths.all())
+    assert "PRIVATE KEY" not in said
+    assert not files.stores.password or files.stores.password not in said
+    other = next(item for item in StoreType if item is not store_type)
+    assert observed(base, store_type=other)[0].stores[base].left_over
+    assert seen.unused == [] and observed(absent, store_type=other)[0].unused == []
+    for name in ("ours-trust.properties", "killed-trust.pem.strongbox-new"):
+        (tmp_path / "two words" / name).touch()
+    assert observed(str(tmp_path / "two words/other"), store_type=other)[0].unused == [base]
+    same = f"{tmp_path}//two words/./store"
+    assert observed(same, store_type=store_type)[0].unused == []
+
+
+@needs_openssl
+def test_stores_behind_one_that_cannot_be_read_do_not_look_empty(tmp_path):
+    Files(tmp_path / "s", profiles.zookeeper_server(CLUSTER, "zk1"), StoreType.PEM)
+    # Reading that is an input/output error.
+    (tmp_path / "broken-trust.pem").symlink_to("/proc/self/mem")
+    with pytest.raises(OSError, match="Input/output error"):
+        observed(str(tmp_path / "broken"), str(tmp_path / "s/store"), store_type=StoreType.PEM)
+
+
+@needs_openssl
+def test_no_key_is_printed_when_a_certificate_before_it_has_no_end(tmp_path):
+    files = Files(tmp_path / "s", profiles.zookeeper_server(CLUSTER, "zk1"), StoreType.PEM)
+    certificate = keystores.pem_truststore([files.leaf.certificate])
+    half = certificate[: len(certificate) // 2] + b"\n"
+    Path(files.paths.keystore).write_bytes(half + files.stores.keystore)
+    Path(files.paths.truststore).write_bytes(half)
+    seen, said = observed(str(tmp_path / "s/store"), store_type=StoreType.PEM)
+    assert "PRIVATE KEY" not in said
+    assert keys.to_pem(files.leaf.key).decode().splitlines()[1] not in said
+    (store,) = seen.stores.values()
+    assert store.keystore and store.truststore
+    assert (store.chain, store.trusted) == ((), ())
+
+
+def handshake(server, client, hostname, trusted=None):
+    """TLS in memory; application data flows both ways, as TLS 1.3 refuses clients only then.
+
+    :raises ssl.SSLError: on whichever side refuses.
+    """
+    server_side = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
+    server_side.minimum_version = ssl.TLSVersion.TLSv1_3
+    server_side.load_cert_chain(server.paths.keystore)
+    server_side.load_verify_locations(server.paths.truststore)
+    server_side.verify_mode = ssl.CERT_REQUIRED
+    client_side = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
+    client_side.minimum_version = ssl.TLSVersion.TLSv1_3
+    client_side.load_verify_locations((trusted or client or server).paths.truststore)
+    if client:
+        client_side.load_cert_chain(client.paths.keystore)
+    for context in (server_side, client_side):
+        context.verify_flags |= ssl.VERIFY_X509_STRICT
+    up, down = ssl.MemoryBIO(), ssl.MemoryBIO()
+    one = server_side.wrap_bio(up, down, server_side=True)
+    two = client_side.wrap_bio(down, up, server_hostname=hostname)
+    waiting = [two.do_handshake, one.do_handshake]
+    waiting += [lambda: two.write(b"hello"), lambda: one.read(5)]
+    waiting += [lambda: one.write(b"hello"), lambda: two.read(5)]
+    for _ in range(20):
+        for step in list(waiting):
+            try:
+                step()
+            except ssl.SSLWantReadError:
+                continue
+            waiting.remove(step)
+        if not waiting:
+            return one, two
+    raise AssertionError("the handshake does not end")
+
+
+def in_pem(tmp_path, **specs):
+    return {name: Files(tmp_path / name, spec, StoreType.PEM) for name, spec in specs.items()}
+
+
+@pytest.mark.parametrize("key_type", KeyType)
+def test_brokers_accept_each_other(tmp_path, key_type):
+    files = in_pem(
+        tmp_path,
+        one=replace(profiles.broker_internal(CLUSTER, "kafka1", ["10.0.0.1"]), key_type=key_type),
+        two=replace(profiles.broker_internal(CLUSTER, "kafka2", ["10.0.0.2"]), key_type=key_type),
+    )
+    server, client = handshake(files["one"], files["two"], "kafka1")
+    assert server.version() == client.version() == "TLSv1.3"
+    handshake(files["two"], files["one"], "10.0.0.2")
+
+
+@pytest.mark.parametrize(
+    ("server", "client"),
+    [
+        (profiles.broker_internal(CLUSTER, "host"), profiles.operator(CLUSTER, "admin")),
+        (profiles.broker_client_listener(CLUSTER, "host"), profiles.client(CLUSTER, "orders")),
+        (profiles.zookeeper_server(CLUSTER, "host"), profiles.broker_zookeeper_client(CLUSTER)),
+        (profiles.zookeeper_server(CLUSTER, "host"), profiles.zookeeper_server(CLUSTER, "other")),
+    ],
+)
+def test_who_may_connect_where(tmp_path, server, client):
+    files = in_pem(tmp_path, server=server, client=client)
+    handshake(files["server"], files["client"], "host")
+
+
+@pytest.mark.parametrize(
+    ("server", "client"),
+    [
+        (profiles.broker_internal(CLUSTER, "host"), profiles.client(CLUSTER, "orders")),
+        (profiles.broker_internal(CLUSTER, "host"), profiles.broker_zookeeper_client(CLUSTER)),
+        (profiles.broker_client_listener(CLUSTER, "host"), profiles.operator(CLUSTER, "admin")),
+        (profiles.zookeeper_server(CLUSTER, "host"), profiles.client(CLUSTER, "orders")),
+        (profiles.zookeeper_server(CLUSTER, "host"), profiles.operator(CLUSTER, "admin")),
+        (profiles.zookeeper_server(CLUSTER, "host"), profiles.broker_internal(CLUSTER, "kafka1")),
+    ],
+)
+def test_a_certificate_of_another_authority_is_refused(tmp_path, server, client):
+    files = in_pem(tmp_path, server=server, client=client)
+    # The client trusts the server here, so that it is the server who refuses.
+    with pytest.raises(ssl.SSLError, match="CERTIFICATE_VERIFY_FAILED"):
+        handshake(files["server"], files["client"], "host", trusted=files["server"])
+    with pytest.raises(ssl.SSLError, match="CERTIFICATE_VERIFY_FAILED"):
+        handshake(files["server"], files["client"], "host")
+
+
+KAFKA1 = profiles.broker_internal(CLUSTER, "kafka1", ["10.0.0.1"])
+LISTENER = profiles.broker_client_listener(CLUSTER, "host")
+UNSUITABLE = "unsuitable certificate purpose"
+
+
+@pytest.mark.parametrize(
+    ("server", "client", "name", "reason"),
+    [
+        (KAFKA1, None, "kafka1", "PEER_DID_NOT_RETURN_A_CERTIFICATE"),
+        (KAFKA1, profiles.operator(CLUSTER, "admin"), "kafka2", "mismatch"),
+        (KAFKA1, profiles.operator(CLUSTER, "admin"), "localhost", "mismatch"),
+        (KAFKA1, profiles.operator(CLUSTER, "admin"), "10.0.0.2", r"mismatch|not valid for"),
+        (profiles.client(CLUSTER, "host"), profiles.client(CLUSTER, "peer"), "host", UNSUITABLE),
+        (
+            profiles.broker_zookeeper_client(CLUSTER),
+            profiles.zookeeper_server(CLUSTER, "peer"),
+            "host",
+            UNSUITABLE,
+        ),
+        (LISTENER, LISTENER, "host", UNSUITABLE),
+    ],
+)
+def test_who_is_refused_by_name_or_purpose(tmp_path, server, client, name, reason):
+    files = in_pem(tmp_path, server=server, **({"client": client} if client else {}))
+    with pytest.raises(ssl.SSLError, match=reason):
+        handshake(files["server"], files.get("client"), name)
+
+
+@cache
+def java_compiles():
+    if not shutil.which("java"):
+        return False
+    modules = subprocess.run(
+        ["java", "--list-modules"], stdout=subprocess.PIPE, text=True, check=False
+    )
+    return "jdk.compiler" in modules.stdout
+
+
+@pytest.mark.skipif(not java_compiles(), reason="no JDK that runs a .java file")
+@pytest.mark.parametrize("accepted", [True, pytest.param(False, marks=takes_long)])
+def test_java_handshake_between_pkcs12_stores(tmp_path, accepted):
+    # An RSA key; the others here are of elliptic curves.
+    spec = replace(profiles.broker_internal(CLUSTER, "localhost"), key_type=KeyType.RSA_3072)
+    server = Files(tmp_path / "s", spec, StoreType.PKCS12)
+    spec = profiles.operator(CLUSTER, "admin") if accepted else profiles.client(CLUSTER, "admin")
+    client = Files(tmp_path / "c", spec, StoreType.PKCS12)
+    if not accepted:
+        # Trusts the server, so that it is the server who refuses.
+        Path(client.paths.truststore).write_bytes(
+            keystores.pkcs12_truststore(
+                [ISSUERS[AuthorityName.CLUSTER][0].certificate], client.stores.password
+            )
+        )
+    result = subprocess.run(
+        [*JAVA, str(DATA / "TlsHandshake.java"), *server.paths.all(), *client.paths.all()],
+        stdout=subprocess.PIPE,
+        text=True,
+        check=False,
+    )
+    if accepted:
+        assert result.stdout.strip() == (
+            "TLSv1.3 | CN=admin,OU=operators,O=payments | CN=localhost,OU=brokers,O=payments"
+        )
+    else:
+        assert result.returncode == 3
+        assert result.stdout.startswith("refused: ")
+
+
+def test_how_far_a_clock_is_ahead_is_told_for_certain():
+    fact = ClockAhead()
+    said = subprocess.check_output(["sh", "-c", fact.command().get_raw_value()], text=True)
+    assert fact.process(said.splitlines()) == 0
+    hour = [f"{time.time() + 3600}", END], [f"{time.time() - 3600}", END]
+    assert [round(fact.process(lines), -2) for lines in hour] == [3600, -3600]
+    assert fact.process([f"{time.time()}"]) is None

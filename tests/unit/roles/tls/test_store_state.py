@@ -1,0 +1,132 @@
+"""What decides when certificates are renewed: the hosts' clocks, and a share by host."""
+
+from dataclasses import replace
+from types import SimpleNamespace
+
+import pytest
+from pyinfra import logger
+
+from strongbox.engine.session import RunOptions
+from strongbox.roles.tls import deploy, operations, store_state
+from strongbox.roles.tls.certificates import HostCertificates, Store
+from strongbox.roles.tls.facts import CLOCK, HostStores
+from strongbox.roles.tls.host.stores import StoresThere
+from strongbox.roles.tls.pki import authority, keystores, profiles
+from strongbox.roles.tls.pki.keys import spki_sha256
+from strongbox.roles.tls.pki.profiles import AuthorityName
+from strongbox.roles.tls.plan import decide
+from strongbox.roles.tls.settings import TlsSettings
+from strongbox.roles.tls.store_diff import StoreObservation, StoreWanted
+from strongbox.roles.tls.store_state import CertificateError, Reading, spread
+from tests.unit.roles.kafka.test_operations import NAMES, Run
+from tests.unit.tls_support import NOW, YEAR, make_authority, make_cluster
+
+HOST = HostCertificates("kafka1", "payments", "kafka1", "java", TlsSettings(), "kafka", {})
+
+
+def clock_is(monkeypatch, ahead_s):
+    """Of a host without stores."""
+    nothing = StoresThere({}, {}, [])
+    monkeypatch.setattr(
+        store_state, "recall", lambda asked, _name: ahead_s if asked == CLOCK else nothing
+    )
+
+
+@pytest.mark.parametrize(
+    ("ahead_s", "said"),
+    [
+        (0, ""),
+        (-20, ""),
+        (120, "kafka1: its clock is 0:02:00 ahead of this machine's"),
+        (-120, "kafka1: its clock is 0:02:00 behind this machine's"),
+    ],
+)
+def test_a_clock_that_is_a_little_off_is_told(monkeypatch, ahead_s, said):
+    warnings = []
+    monkeypatch.setattr(logger, "warning", warnings.append)
+    clock_is(monkeypatch, ahead_s)
+    assert store_state._found(HOST) == HostStores({}, {}, [])
+    assert [line.partition(":")[0] for line in warnings] == (["kafka1"] if said else [])
+    assert said in "".join(warnings)
+
+
+@pytest.mark.parametrize("ahead_s", [7200, -7200])
+def test_a_clock_for_which_new_certificates_would_be_invalid_is_refused(monkeypatch, ahead_s):
+    clock_is(monkeypatch, ahead_s)
+    with pytest.raises(CertificateError, match=r"kafka1: its clock is 2:00:00 .*timedatectl"):
+        store_state._found(HOST)
+
+
+def test_stores_are_due_of_their_own(monkeypatch):
+    writes = {"/tls/internal": False, "/tls/client": True}
+    decisions = {base: SimpleNamespace(writes=due) for base, due in writes.items()}
+    monkeypatch.setattr(store_state, "reading", lambda *_: SimpleNamespace(decisions=decisions))
+    assert store_state.stores_due(HOST)
+
+
+@pytest.mark.parametrize(("age", "written"), [(0, ["-trust.pem"]), (2, ["-trust.pem", ".pem"])])
+def test_who_is_shut_out_gets_a_certificate_with_whom_to_trust(monkeypatch, age, written):
+    """:param age: of a certificate for a day, in days."""
+    (authorities, keyring), spec = make_cluster(), profiles.broker_internal("payments", "kafka1")
+    issuer, base, day = authorities.current(spec.authority, NOW), "/tls/internal", YEAR / 365
+    made = keyring.issue(spec, issuer, day, NOW)
+    successor, key = make_authority(spec.authority, 2)
+    keyring._keys[successor.key_path] = key
+    generations = {spec.authority: (issuer, replace(successor, stage=authority.Stage.ANNOUNCED))}
+    authorities = replace(authorities, generations=generations)
+    own, other = issuer.certificate, successor.certificate
+    wanted = StoreWanted(spec, own, (own,), (other, own), YEAR, 0)
+    seen = StoreObservation(True, (made.certificate,), spki_sha256(made.key), True, (own,))
+    found = Reading(HostStores({base: seen}, {}), {base: decide(seen, wanted, NOW + age * day)})
+    for name, value in (("now", lambda: NOW), ("keyring", lambda _settings: keyring)):
+        monkeypatch.setattr(operations, name, value)
+    monkeypatch.setattr(authority, "load", lambda *_: authorities)
+    with Run({}) as run:
+        commands = run.commands(
+            NAMES[0], operations.key_and_trust_stores, read=lambda: found,
+            only_trust=True, certificates=replace(HOST, stores={base: Store(spec)}),
+        )  # fmt: skip
+    assert all(f"{base}{end} " in text for end, text in zip(written, commands, strict=True))
+
+
+def test_hosts_are_renewed_up_to_a_tenth_later_and_not_on_one_day():
+    shares = {spread(0.5, f"kafka{number}.example.test") for number in range(100)}
+    assert len(shares) == 100
+    assert 0.45 < min(shares) < 0.46 and 0.49 < max(shares) <= 0.5
+    assert spread(0.5, "kafka1") == spread(0.5, "kafka1")
+
+
+@pytest.mark.parametrize("given", [(HOST,), (HOST.settings, "payments")])
+def test_keys_are_opened_for_a_host_as_for_its_settings(monkeypatch, given):
+    authorities, opened = make_cluster()[0], []
+    keys = SimpleNamespace(key=lambda issuer: opened.append(issuer.name))
+    monkeypatch.setattr(deploy, "options", RunOptions)
+    monkeypatch.setattr(deploy, "now", lambda: NOW)
+    monkeypatch.setattr(deploy, "keyring", lambda settings: settings == HOST.settings and keys)
+    of_folder = {(HOST.settings.authority_dir, "payments"): authorities}
+    monkeypatch.setattr(authority, "load", lambda *of: of_folder[of])
+    deploy.open_keys(*given, [AuthorityName.CLIENTS])
+    assert opened == [AuthorityName.CLIENTS]
+
+
+@pytest.mark.parametrize("of", [HOST, "kafka1"])
+def test_an_answer_that_cannot_be_used_is_refused_by_the_name_of_its_host(of):
+    due = {"/tls/client": SimpleNamespace(refused=True, waits="it is of another key")}
+    with pytest.raises(CertificateError, match=r"^kafka1: /tls/client: it is of another key"):
+        deploy.refuse_answers(of, due)
+
+
+def test_files_of_another_kind_are_removed_and_stores_that_nobody_uses():
+    host = replace(
+        HOST, stores={"/tls/client": Store(profiles.broker_internal("payments", "kafka1"))}
+    )
+    left = SimpleNamespace(remove_left_over=True)
+    before = Reading(HostStores({}, {}, ["/tls/old"]), {"/tls/client": left})
+    kind = host.type_of("/tls/client")
+    named = {"bases": ["/tls/client"], "store_type": kind, "unused": ["/tls/old"]}
+    with Run({}) as run:
+        told = run.commands(NAMES[0], deploy.other_stores_absent, certificates=host, before=before)
+        assert told == run.commands(NAMES[0], operations.other_stores_absent, **named)
+    wanted = keystores.paths("/tls/client", kind)
+    assert len(told) == 2 and "/tls/old" in told[1]
+    assert wanted.keystore not in told[0] and wanted.truststore not in told[0]

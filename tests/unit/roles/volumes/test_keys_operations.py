@@ -1,0 +1,119 @@
+"""What is planned for the keys of volumes whose header the same run writes before."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from dataclasses import replace
+from pathlib import Path
+
+import pytest
+
+from strongbox.operator_io.errors import OperatorError
+from strongbox.roles.volumes.files import VolumesHost
+from strongbox.roles.volumes.host.disk import Seen
+from strongbox.roles.volumes.keys.executor import look
+from strongbox.roles.volumes.keys.operations import planned
+from strongbox.roles.volumes.luks2 import Header
+from strongbox.roles.volumes.operations import being_set_up
+from strongbox.roles.volumes.plan import Action
+from strongbox.roles.volumes.settings import VolumesSettings
+from tests.unit.roles.volumes.test_keys_executor import in_memory, run
+from tests.unit.roles.volumes.test_operations import SETTINGS, Run
+from tests.unit.simulated_volume import SimulatedVolume
+from tests.unit.volumes_support import CLOSED, EMPTY, FOREIGN_UUID, MOUNTED, SERIAL, with_luks
+
+XFS = replace(EMPTY, blkid=0, type="xfs", signatures=("0x0 xfs",))
+LVM = replace(EMPTY, blkid=0, type="LVM2_member", signatures=("0x218 LVM2_member",))
+TORN = replace(MOUNTED, luks=with_luks(torn="second").luks)
+CONFIRMED = SETTINGS.model_copy(update={"wipe_confirm": f"kafka1.example:{SERIAL}"})
+FRESH = [
+    "create and back up a new recovery key, epoch 1",
+    "announce the new recovery key, epoch 1, for keyslot 1",
+    "add the new recovery key in keyslot 1",
+    "test the new recovery key against keyslot 1, and write its token",
+    "back up the LUKS header",
+]
+
+
+@pytest.mark.parametrize(
+    ("seen", "settings", "expected"),
+    [
+        (EMPTY, SETTINGS, {"main": Action.FORMAT}),
+        (XFS, CONFIRMED, {"main": Action.FORMAT}),
+        (LVM, CONFIRMED, {"main": Action.FORMAT}),
+        (with_luks(uuid=FOREIGN_UUID, label=""), CONFIRMED, {"main": Action.FORMAT}),
+        (with_luks(label="strongbox-new-main"), SETTINGS, {"main": Action.FORMAT}),
+        (TORN, SETTINGS, {"main": Action.REPAIR}),
+        (MOUNTED, SETTINGS, {}),
+        (CLOSED, SETTINGS, {}),
+    ],
+)
+def test_what_is_done_to_a_header_comes_from_the_plan_of_the_volumes(
+    seen: Seen, settings: VolumesSettings, expected: dict[str, Action]
+) -> None:
+    with Run(seen, executing=False) as run:
+        assert being_set_up(run.volumes(settings)) == expected
+        assert run.keys.asked == []
+
+
+@pytest.fixture
+def volume() -> Iterator[SimulatedVolume]:
+    with in_memory() as folder:
+        yield SimulatedVolume.formatted(Path(folder))
+
+
+def steps(volume: SimulatedVolume, found: Header, before: Action | None = None) -> list[str]:
+    keys = VolumesHost(
+        volume.keys.cluster,
+        volume.keys.host,
+        "/srv/strongbox",
+        SETTINGS,
+        lambda: volume.custody,  # type: ignore[arg-type, return-value]
+        {},
+        "kafka",
+        str(volume.records._folder),
+    )
+    return [str(step) for step in planned(volume.keys, found, keys, frozenset(), before)[2]]
+
+
+def test_wipe_is_planned_whatever_is_on_the_disk(volume: SimulatedVolume) -> None:
+    lost = replace(volume.header(), first=None, second=None, claimed=frozenset())
+    for found, said in (
+        (replace(lost, signature="xfs"), "damaged or missing"),
+        (replace(lost, signature="LVM2_member"), "damaged or missing"),
+        (replace(volume.header(), claimed=frozenset({FOREIGN_UUID})), "it is another disk"),
+    ):
+        assert steps(volume, found, Action.FORMAT) == FRESH
+        # At its turn the header itself counts.
+        with pytest.raises(OperatorError, match=said):
+            steps(volume, found)
+
+
+def test_formatting_that_was_killed_before_its_token_is_planned(volume: SimulatedVolume) -> None:
+    volume.tokens.clear()
+    found = look(volume.run, volume.keys)
+    assert steps(volume, found, Action.FORMAT) == FRESH
+    with pytest.raises(OperatorError, match="no key for the volume is available"):
+        steps(volume, found)
+
+
+@pytest.mark.parametrize("torn", ["first", "second"])
+def test_header_that_will_be_repaired_keeps_its_keys(volume: SimulatedVolume, torn: str) -> None:
+    run(volume)
+    intact = look(volume.run, volume.keys)
+    assert steps(volume, intact) == []
+    found = replace(intact, **{torn: None})  # type: ignore[arg-type]
+    assert found.newest and not found.whole
+    # The copy that cryptsetup writes has a salt of its own, so the backup is another.
+    assert steps(volume, found, Action.REPAIR) == [
+        "back up the LUKS header",
+        "delete older backups of the header and the recovery key",
+    ]
+    with pytest.raises(OperatorError):
+        steps(volume, found)
+
+
+def test_no_repair_is_planned_of_what_has_no_whole_copy(volume: SimulatedVolume) -> None:
+    found = replace(look(volume.run, volume.keys), first=None, second=None)
+    with pytest.raises(OperatorError, match="damaged or missing"):
+        steps(volume, found, Action.REPAIR)

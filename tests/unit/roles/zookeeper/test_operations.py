@@ -1,0 +1,119 @@
+"""A server takes over new certificates: on recorded hosts, with pyinfra's own state."""
+
+from dataclasses import replace
+
+import pytest
+from pyinfra import inventory, state
+from pyinfra.api.exceptions import OperationError
+
+from strongbox.engine.fact_cache import forget
+from strongbox.roles.zookeeper import deploy
+from strongbox.roles.zookeeper.files import started_with
+from strongbox.roles.zookeeper.host.member import SeenMember
+from strongbox.roles.zookeeper.operations import ZOOKEEPER
+from strongbox.services import lifecycle
+from strongbox.services.lifecycle import take_over_stores
+from tests.answers import answer
+from tests.unit.roles.kafka.test_operations import NAMES, Run
+from tests.unit.roles.zookeeper.test_files import COMMON, host
+from tests.unit.roles.zookeeper.test_plan import FOLLOWER_ANSWER, LEADER_ANSWER
+
+ENSEMBLE = {
+    name: replace(
+        host(zookeeper_id=number),
+        common=COMMON.model_copy(update={"hostname": f"zk{number}.example.test"}),
+    )
+    for number, name in enumerate(NAMES, 1)
+}
+
+
+def said(name, **other):
+    """What a member tells that was started with other stores than are on disk; the last leads.
+
+    :param other: what else it was started with.
+    """
+    return SeenMember(
+        running=True, enabled=True, stores="f" * 64,
+        started_with={**started_with(ENSEMBLE[name]), "stores": "0" * 64, **other},
+        answer=LEADER_ANSWER if name == NAMES[-1] else FOLLOWER_ANSWER,
+    )  # fmt: skip
+
+
+def of(seen):
+    return {name: {"member.member": answer(item)} for name, item in seen.items()}
+
+
+def taken_over(*differences):
+    """:param differences: what its ports show that is not on disk, each time it is asked."""
+    left = list(differences)
+    with Run(of({name: said(name) for name in NAMES})) as run:
+        return run.commands(
+            NAMES[0], take_over_stores, service=ZOOKEEPER, hosts=ENSEMBLE, stores_change=False,
+            differs=lambda _name, _patience_s: left.pop(0),
+        )  # fmt: skip
+
+
+def test_a_member_that_does_not_take_them_over_is_restarted():
+    assert not [command for command in taken_over("") if "systemctl" in command]
+    _nothing, begin, _wait, record = taken_over("port 2182 presents a different certificate", "")
+    assert "systemctl restart zookeeper.service" in begin
+    assert "started-with" in record
+
+
+def test_what_a_restart_does_not_cure_is_an_error():
+    other = "port 2182 presents a different certificate"
+    with pytest.raises(OperationError, match=f"@fake/kafka1: {other}.*, even after a restart"):
+        taken_over(other, other)
+
+
+def test_the_leader_restarts_last(monkeypatch):
+    monkeypatch.setitem(state.__dict__, "_strongbox_shared", {})
+    first_leads = zip(NAMES, reversed(NAMES), strict=True)
+    seen = {name: said(other) for name, other in first_leads}
+    with Run(of(seen)) as run, run.on(NAMES[0]):
+        forget()
+        turns = [ZOOKEEPER.next(ENSEMBLE, NAMES, turn) for turn in range(len(NAMES))]
+    assert sorted(turns) == NAMES and turns[-1] == NAMES[0]
+
+
+def test_the_leader_is_the_last_to_take_over_certificates(monkeypatch):
+    """Whoever does not is restarted."""
+    turns = []
+    monkeypatch.setitem(state.__dict__, "_strongbox_shared", {})
+    monkeypatch.setattr(lifecycle, "turn_by_turn", lambda found, _: turns.extend(found) or ())
+    first_leads = zip(NAMES, reversed(NAMES), strict=True)
+    seen = {name: said(other) for name, other in first_leads}
+    with Run(of(seen)) as run, run.on(NAMES[0]):
+        forget()
+        deploy.take_over(ENSEMBLE, lambda _: False, lambda *_: "")
+    assert len(turns) == len(NAMES) and turns[-1] == [NAMES[0]]
+
+
+def test_what_no_member_can_spare_is_refused_while_the_run_is_planned(monkeypatch):
+    outdated = {name: said(name, config="1" * 64) for name in NAMES}
+    member = outdated[NAMES[1]]
+    behind = member.answer.replace("- broadcast", "- synchronization")
+    lagging, down = replace(member, answer=behind), replace(member, running=False)
+
+    monkeypatch.setattr(lifecycle, "SETTLES_S", 0.0)
+
+    def refused(seen, limit=None):
+        monkeypatch.setitem(state.__dict__, "_strongbox_shared", {})
+        with Run(of(seen), executing=False, limit=limit) as run, run.on(NAMES[0]):
+            deploy._refuse_what_it_would_not_survive(*deploy._look(ENSEMBLE), ENSEMBLE)
+
+    refused(outdated)
+    with pytest.raises(OperationError, match=r"@fake/kafka1: not restarted, .*too few synced"):
+        refused({**outdated, NAMES[1]: lagging})
+    # It costs nothing to restart the one that lags, and one that is down is started before.
+    refused({**outdated, NAMES[1]: lagging}, limit=[NAMES[1]])
+    refused({**outdated, NAMES[1]: down})
+    # The others may not have heard yet that it is in step again.
+    monkeypatch.setattr(lifecycle, "SETTLES_S", 60.0)
+
+    def come_into_step(_seconds):
+        answers = inventory.get_host(NAMES[1]).connector.data["fake_responses"]
+        answers["member.member"] = answer(member)
+
+    monkeypatch.setattr(lifecycle.gevent, "sleep", come_into_step)
+    refused({**outdated, NAMES[1]: lagging})

@@ -1,0 +1,31 @@
+"""Questions to hosts without a deploy."""
+
+import subprocess
+import sys
+from pathlib import Path
+
+# In a process of its own, as pyinfra replaces parts of Python.
+ASK = """
+from types import SimpleNamespace
+from strongbox.runtime.adhoc_queries import Hosts, Unanswered
+from paramiko import SSHException
+
+def lose(host):
+    raise host.error
+
+for error in (EOFError(), OSError("Bad file"), SSHException("not active")):
+    host = SimpleNamespace(connected=True, error=error)
+    state = SimpleNamespace(inventory=SimpleNamespace(get_host=lambda _: host))
+    try:
+        Hosts(None, state).ask("kafka1", lose)
+    except Unanswered as reason:
+        print(reason)
+"""
+
+
+def test_a_host_whose_connection_ends_stops_nobody_else():
+    said = subprocess.run(
+        [sys.executable, "-c", ASK],
+        cwd=Path(__file__).parents[3], capture_output=True, text=True, check=True,
+    ).stdout  # fmt: skip
+    assert said.count("its SSH connection was lost") == 3

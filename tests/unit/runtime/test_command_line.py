@@ -1,0 +1,80 @@
+"""Which deploys a command line runs, in each way of calling them."""
+
+from pathlib import Path
+
+import pytest
+
+from strongbox.runtime import command_line
+
+PROJECT = Path(__file__).parents[3]
+WITH_RULES = ("prove", "rotate_certs", "unlock", "verify")
+ALL, COPIED = (
+    sorted(path.stem for path in (PROJECT / folder).glob("*.py"))
+    for folder in ("deploys", "tests/data/released/deploys")
+)
+
+
+@pytest.mark.parametrize("name", ALL)
+def test_by_name_and_by_a_file_that_calls_it(name):
+    assert command_line.deploys([f"strongbox.deploys.{name}"]) == [name]
+    assert command_line.deploys([f"strongbox.deploys.{name}", "more=1"]) == [name]
+    assert command_line.deploys([str(PROJECT / f"deploys/{name}.py")]) == [name]
+
+
+@pytest.mark.parametrize("name", COPIED)
+def test_copies_of_the_code(name):
+    for folder in ("tests/data/released/deploys", "strongbox/deploys"):
+        known = command_line.deploys([str(PROJECT / folder / f"{name}.py")])
+        assert known == ([name] if name in WITH_RULES else [""]), folder
+
+
+@pytest.mark.parametrize(
+    "text",
+    [
+        "from strongbox import deploys\ndeploys.rotate_certs()",
+        "import strongbox.deploys as ours\nours.rotate_certs()",
+        "from strongbox.deploys.rotate_certs import rotate_certs as ours\nours()",
+    ],
+)
+def test_other_ways_to_import(text, tmp_path):
+    (tmp_path / "ours.py").write_text(text)
+    assert command_line.deploys([str(tmp_path / "ours.py")]) == ["rotate_certs"]
+    for name in ("strongbox.deploys:rotate_certs", "strongbox.deploys.rotate_certs.rotate_certs"):
+        assert command_line.deploys([name]) == ["rotate_certs"]
+
+
+def test_what_only_shares_a_word_is_no_copy(tmp_path):
+    (tmp_path / "ours.py").write_text("from strongbox.wiring import fleet\nfleet(None)")
+    assert command_line.deploys([str(tmp_path / "ours.py")]) == [""]
+
+
+def test_a_command_reads_no_file(tmp_path):
+    """Its words are for the hosts."""
+    (tmp_path / "x.py").write_text("from strongbox.deploys import verify")
+    assert command_line.deploys(["exec", "--", "cat", str(tmp_path / "x.py")]) == [""]
+
+
+def test_several_and_others(tmp_path):
+    both = tmp_path / "both.py"
+    both.write_text("from strongbox.deploys import site, verify\nsite()\nverify()\n")
+    other = tmp_path / "other.py"
+    other.write_text("from fleets import fleet\nfleet.unlock()\n")
+    broken = tmp_path / "broken.py"
+    broken.write_text("def (")
+    words = [str(item) for item in (both, other, broken, tmp_path / "none.py")]
+    assert command_line.deploys(words) == ["site", "verify", "", "", ""]
+
+
+@pytest.mark.parametrize(
+    ("words", "is_deploy"),
+    [
+        (("deploys/site.py",), True),
+        (("a.py", "b.py"), True),
+        (("strongbox.deploys.site",), True),
+        (("exec", "--", "uptime"), False),
+        (("server.user", "kafka"), False),
+        ((), False),
+    ],
+)
+def test_a_command_is_no_deploy(words, is_deploy):
+    assert command_line.is_deploy(words) is is_deploy

@@ -1,0 +1,52 @@
+"""`docs/reach-hosts.md` names what a mirror needs, as the roles install it."""
+
+import re
+from pathlib import Path
+from types import SimpleNamespace
+from unittest.mock import MagicMock
+
+from strongbox.inventory.cluster import Declared, load
+from strongbox.roles.custody.settings import CUSTODIANS
+from strongbox.roles.hardening import heap_dumper
+from strongbox.roles.metrics import files as metrics
+from strongbox.roles.volumes.boot import files as boot
+from strongbox.system.distros import SYSTEMS
+from strongbox.wiring.hosts import site
+
+PAGE = Path(__file__).resolve().parents[3] / "docs/reach-hosts.md"
+HOST = {
+    "common_cluster": "a",
+    "common_hostname": "kafka1",
+    "controller_id": 1,
+    "kafka_archive": __file__,  # nobody unpacks it
+    "kafka_archive_sha512": "0" * 128,
+    "volumes_layout": {"main": {"device": "/dev/disk/by-id/a", "min_gib": 1, "max_gib": 2}},
+    "volumes_unlock": "boot",
+    "custody_kind": "aws-kms",
+    "custody_kms_key": "arn:aws:kms:eu-central-1:111122223333:key/0f0e0d0c-1234-4321-8765-a1b2c3",
+}
+
+
+def test_a_mirror_with_these_packages_is_enough():
+    cluster = load({"c": Declared(["controllers"], HOST)})
+    at_boot = [item.at_boot(MagicMock(), "a", "kafka1", "") for item in CUSTODIANS.values()]
+    installed = [
+        *site(cluster, "c").base.packages,
+        *(
+            name
+            for custody in filter(None, at_boot)
+            for name in boot.packages(SimpleNamespace(custody=custody, sealed_by="tpm2"))
+        ),
+        *metrics.PACKAGES,
+        heap_dumper.PACKAGE,
+    ]
+    # Of several the first that a release has; a file's path is no package.
+    named = [
+        name
+        for item in SYSTEMS.values()
+        for names in (*item.named(installed), *item.programs)
+        for name in names.split("|")
+    ]
+    names = {name for name in named if not name.startswith("/")}
+    table = PAGE.read_text().partition("| packages |")[2].partition("\n\n")[0]
+    assert set(re.findall(r"`([^`]+)`", table)) == names

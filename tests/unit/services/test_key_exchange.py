@@ -1,0 +1,258 @@
+"""Hybrid key exchange: who would be locked out, what is declared, and what the probes see."""
+
+import socket
+import struct
+import subprocess
+import sys
+import threading
+from contextlib import contextmanager, suppress
+from dataclasses import replace
+from itertools import count
+
+import pytest
+
+from strongbox.engine.plan import ManagedFile
+from strongbox.engine.settings import SettingsError
+from strongbox.protocol import tls_hello
+from strongbox.roles.clients.standalone.check_key_exchange import is_hybrid_only
+from strongbox.roles.evidence import evaluate, wire_checks
+from strongbox.roles.evidence.host import port_scan
+from strongbox.roles.evidence.model import Looked, Outcome
+from strongbox.services.host import key_exchange as on_host
+from strongbox.services.host.key_exchange import Clients, Process
+from strongbox.services.key_exchange_plan import Peer, problems
+from tests.speed import HANGS_S
+from tests.unit.roles.clients.test_check_connection import check, made
+from tests.unit.roles.clients.test_check_connection import cluster as cluster
+from tests.unit.roles.evidence import test_outcomes, test_wire
+from tests.unit.roles.evidence.test_wire import LISTENER, answer, outcomes
+
+ALL, OLD_JAVA = Clients(True, True, True), Clients(False, True, True)
+CLASSICAL, OFFERS = Process(True), Process(True, True)
+SERVES = {"internal": "INTERNAL", "client": "CLIENT"}
+X25519, MLKEM = 0x001D, 0x11EC
+
+
+def broker(*hybrid, process=OFFERS, clients=ALL, **more):
+    return Peer("/java", SERVES, hybrid, ("internal", "controller"), process, clients, **more)
+
+
+def worker(process=OFFERS, clients=ALL, **more):
+    return Peer("/java", uses=("client",), process=process, clients=clients, **more)
+
+
+def requiring(*names):
+    return Process(True, True, names)
+
+
+CONTROLLER = Peer("/java", {"controller": "CTL"}, ["controller"], ["controller"], OFFERS, ALL)
+SERVING = broker("client", process=requiring("client"))
+
+
+@pytest.mark.parametrize(
+    ("first", "second", "said"),
+    [
+        (broker("internal"), broker("internal", process=CLASSICAL), "would lock it out"),
+        (broker("client"), worker(CLASSICAL, in_run=False), "would lock it out"),
+        (CONTROLLER, broker(process=CLASSICAL), "with CTL = 'hybrid' would lock it out"),
+        (broker("client"), broker("client", clients=OLD_JAVA), "/java (common_java) has no"),
+        (SERVING, worker(Process(), Clients(None, True, True)), "does not run"),
+        (SERVING, Peer("/java", clients=Clients(False, False, True)), "python3 has no"),
+        (SERVING, worker(clients=Clients(True, True, False), installs=True), "openssl has no"),
+        (broker(process=requiring("internal")), broker(clients=OLD_JAVA), "still require it"),
+        (broker(process=requiring("client")), worker(Process(), OLD_JAVA), "still require it"),
+        (broker("client"), worker(Process(), in_run=False), "stopped and outside --limit"),
+    ],
+)
+def test_a_run_that_locks_a_host_out_is_refused(first, second, said):
+    (line,) = problems({"a": first, "b": second})
+    assert line.startswith("b: ") and said in line
+
+
+@pytest.mark.parametrize(
+    "peers",
+    [
+        [broker("internal", process=Process(), clients=Clients(), installs=True)] * 2,
+        [broker("client", process=CLASSICAL)] * 2,
+        [broker("internal", process=requiring("internal")), broker("internal")],
+        [broker("internal"), worker(CLASSICAL, OLD_JAVA)],
+        [SERVING, worker(CLASSICAL)],
+        [broker(process=requiring("client")), worker(CLASSICAL, OLD_JAVA)],
+        [broker(clients=OLD_JAVA)] * 2,
+        [SERVING, worker(Process(), in_run=False)],
+        [SERVING, worker(CLASSICAL, in_run=False)],
+    ],
+    ids=["new", "no peer uses it", "killed half way", "unaffected worker", "repair by Java",
+         "repair by any", "last step back", "stopped later", "locked out before"],
+)  # fmt: skip
+def test_other_runs_go_ahead(peers):
+    assert problems(dict(zip("ab", peers, strict=True))) == []
+
+
+def test_hosts_with_an_old_system_get_one_line_that_names_a_newer_one():
+    old = Clients(False, False, False)
+    (line,) = problems(
+        {"a": broker("internal", clients=old), "b": replace(CONTROLLER, clients=old)}
+    )
+    assert line.startswith("a, b: ") and "use Debian 13" in line
+
+
+def test_a_repair_does_not_lock_out_a_host_outside_the_limit():
+    peers = {
+        "a": broker("internal", process=requiring("internal")),
+        "b": broker("internal", process=CLASSICAL),
+        "c": broker("internal", process=CLASSICAL, in_run=False),
+    }
+    (line,) = problems(peers)
+    assert line.startswith("c: ") and "would lock it out" in line
+    assert problems(peers | {"c": peers["b"]}) == []
+
+
+def test_a_process_says_what_it_does(tmp_path):
+    assert on_host.process("kafka", str(tmp_path)) == Process()
+    (tmp_path / "strongbox-kafka").mkdir()
+    assert on_host.process("kafka", str(tmp_path)) == CLASSICAL
+    for name in ("hybrid-offered", "hybrid-required-client", "stores"):
+        (tmp_path / "strongbox-kafka" / name).touch()
+    assert on_host.process("kafka", str(tmp_path)) == requiring("client")
+
+
+def test_a_program_is_judged_by_its_client_hello():
+    for groups, expected in (((X25519,), False), ((X25519, MLKEM), True)):
+        hello = tls_hello.greeting(0x0303, (0x1302,), "localhost", groups)
+        send = "import socket, sys; s = socket.create_connection(sys.argv[1].split(':')); "
+        send += f"s.sendall({hello!r}); s.recv(1)"
+        assert on_host.program_offers_hybrid(sys.executable, "-S", "-c", send) is expected
+    assert on_host.program_offers_hybrid("false") is None
+    assert on_host.program_offers_hybrid("/nonexistent/java") is None
+    listed = subprocess.run(["openssl", "list", "-kem-algorithms"], capture_output=True, check=True)
+    assert on_host.clients("false").openssl is (b"X25519MLKEM768" in listed.stdout)
+
+
+KRAFT = ("controllers", "brokers")
+DECLARED = {"kafka_internal_key_exchange": "hybrid", "controller_key_exchange": "hybrid"}
+
+
+def test_only_declared_listeners_require_it(tmp_path):
+    added = {"SAFE": {"port": 9095, "key_exchange": "hybrid"}}
+    hosts = test_outcomes.hosts(tmp_path, KRAFT, kafka_listeners=added, **DECLARED)
+
+    def hybrid_lines(name):
+        files = (item.content for item in hosts[name].managed if isinstance(item, ManagedFile))
+        return [line.decode() for line in b"\n".join(files).splitlines() if b"HybridTls" in line]
+
+    lines = {name: hybrid_lines(name) for name in ("brokers1", "controllers1")}
+    line = "listener.name.{}.ssl.engine.factory.class=strongbox.HybridTls{}".format
+    assert lines == {
+        "brokers1": [line("internal", "$OfPeers"), line("safe", "")],
+        "controllers1": [line("controller", "$OfPeers")],
+    }
+    ports = {it.port: it.protocols for it in hosts["brokers1"].listeners if it.hybrid}
+    assert ports == {9093: ("TLSv1.3",), 9095: ("TLSv1.3",)}
+    assert (
+        hosts["brokers1"].broker.properties["listener.name.safe.ssl.enabled.protocols"] == "TLSv1.3"
+    )
+
+
+@pytest.mark.parametrize("setting", DECLARED)
+def test_the_cluster_s_own_listeners_need_kraft(tmp_path, setting):
+    with pytest.raises(SettingsError, match=f"{setting} = 'hybrid' is refused with ZooKeeper"):
+        test_outcomes.hosts(tmp_path, ("zookeepers", *KRAFT), **{setting: "hybrid"})
+
+
+@contextmanager
+def port(*groups, tls12=False, drops=()):
+    """Answers a ClientHello as Java does, with a HelloRetryRequest or an alert, and no more.
+
+    :param drops: numbers of the connections that it closes instead, as at a connection limit.
+    """
+
+    def reply(hello):
+        listed = tls_hello._hello_extension(hello, 1, 10)[2:]
+        offered = struct.unpack(f">{len(listed) // 2}H", listed)
+        shared = [group for group in offered if group in groups]
+        if tls_hello._hello_extension(hello, 1, 43) and shared:
+            extensions = struct.pack(">4H", 6, 51, 2, shared[0])
+        elif tls12 and not tls_hello._hello_extension(hello, 1, 43):
+            extensions = b"\0\0"
+        else:
+            return b"\x15\3\3\0\2\2\x0a"
+        body = b"\3\3" + bytes(33) + b"\x13\2\0" + extensions
+        return b"\x16\3\3" + struct.pack(">HHH", len(body) + 4, 0x0200, len(body)) + body
+
+    def serve():
+        with suppress(OSError):
+            for number in count(1):
+                with server.accept()[0] as client:
+                    hello = tls_hello.read_tls_record(client)
+                    client.sendall(b"" if number in drops else reply(hello))
+
+    with socket.create_server(("127.0.0.1", 0)) as server:
+        thread = threading.Thread(target=serve, daemon=True)
+        thread.start()
+        yield {"name": "localhost", "port": server.getsockname()[1]}
+        server.shutdown(socket.SHUT_RDWR)
+        thread.join(HANGS_S)
+
+
+@pytest.mark.parametrize(
+    ("groups", "tls12", "kind"),
+    [
+        ((X25519,), False, "classical"),
+        ((MLKEM, X25519), False, "offers hybrid"),
+        ((MLKEM, 0x0100), False, "offers hybrid"),
+        ((MLKEM,), True, "offers hybrid"),
+        ((MLKEM,), False, "hybrid only"),
+    ],
+)
+def test_a_hybrid_port_that_answers_a_classical_client_hello_is_a_finding(groups, tls12, kind):
+    with port(*groups, tls12=tls12) as target:
+        said = answer() | {
+            "group": port_scan.exchange(target),
+            "classical": port_scan.classical(target),
+        }
+    assert wire_checks.key_exchange(said) == kind
+    assert outcomes(said, said) == {}
+    expected = {} if kind == "hybrid only" else {"wire.hybrid": {Outcome.FINDING}}
+    assert outcomes(said, said, replace(LISTENER, hybrid=True)) == expected
+
+
+@pytest.mark.parametrize("seen", [{"group": ""}, {"group": "X25519MLKEM768", "classical": None}])
+def test_silence_is_no_pass(seen):
+    found = outcomes(answer() | seen, answer() | seen, replace(LISTENER, hybrid=True))
+    assert found == {"wire.hybrid": {Outcome.UNKNOWN}}
+
+
+@pytest.mark.parametrize(("groups", "dropped"), [((MLKEM, X25519), 2), ((MLKEM,), 3)])
+def test_a_dropped_connection_is_no_refusal(groups, dropped):
+    with port(*groups, tls12=dropped == 3, drops=[dropped]) as target:
+        said = answer() | {
+            "group": port_scan.exchange(target),
+            "classical": port_scan.classical(target),
+        }
+    assert wire_checks.key_exchange(said) == "offers hybrid"
+    found = outcomes(said, said, replace(LISTENER, hybrid=True))
+    assert found == {"wire.hybrid": {Outcome.UNKNOWN}}
+
+
+def test_check_py_takes_no_dropped_connection_for_a_refusal():
+    with port(MLKEM, X25519, drops=[2]) as target:
+        assert not is_hybrid_only(f"localhost:{target['port']}")
+
+
+def test_the_report_names_what_stays_classical():
+    said = answer() | {"group": "X25519MLKEM768", "classical": ""}
+    hosts = test_wire.hosts(replace(LISTENER, hybrid=True))
+    found = evaluate.judge(hosts, {"zk1": Looked(wire={"answers": [said]})}, test_wire.NOW)
+    ((line,),) = [it.evidence for it in found if it.check.id == "wire.hybrid"]
+    assert all(words in line for words in ("hybrid only", "SSH", "age", "signatures"))
+
+
+@pytest.mark.skipif(on_host.python_offers_hybrid(), reason="needs a Python that is refused")
+def test_check_py_explains_the_alert(cluster, tmp_path):
+    with port(MLKEM) as target:
+        bundle = made(cluster, tmp_path, target["port"])
+        code, told = check(bundle, str(bundle / "librdkafka.properties"))
+    assert code == 1
+    assert "it accepts only hybrid key exchange (X25519MLKEM768), which this Python's" in told
+    assert "librdkafka needs OpenSSL 3.5" in told

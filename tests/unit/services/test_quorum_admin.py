@@ -1,0 +1,203 @@
+"""The program that asks controllers, run as on a host, against listeners that answer as they do."""
+
+import json
+import struct
+from functools import partial
+
+import pytest
+
+from strongbox.protocol import kafka_api
+from strongbox.protocol.kafka_api import Replica, Setting
+from strongbox.roles.tls.pki.keystores import StoreType
+from strongbox.services.host import quorum_admin
+from strongbox.services.kafka_node import Quorum
+from tests.unit.protocol.test_kafka_api import (
+    ACTIVE,
+    CONTROLLERS,
+    FOLLOWER,
+    RECORDED,
+    VERSIONS,
+    settings_answer,
+)
+from tests.unit.roles.kafka.test_partition_state import at_once, broker, on_host, stores
+
+__all__ = ["stores"]
+APIS, CONFIGS, ALTER, QUORUM, CLUSTER, FORGET = 18, 32, 44, 55, 60, 94
+KEPT = {
+    CONFIGS: settings_answer([Setting("min.insync.replicas", "2", 3)]), APIS: VERSIONS,
+    CLUSTER: CONTROLLERS,
+}  # fmt: skip
+
+
+def ask(stores, step, *ports, node=1002, votes=True, how=at_once):
+    """As the first of them."""
+    servers = [f"localhost:{port}" for port in ports]
+    asking = Quorum(servers, stores.internal, node, servers[0] if votes else "")
+    return how(asking.ask_command(step))
+
+
+@pytest.mark.parametrize("stores", StoreType, indirect=True)
+def test_a_follower_tells_what_the_active_one_knows(stores):
+    follower = {QUORUM: FOLLOWER, CLUSTER: CONTROLLERS}
+    with broker(stores, follower) as own, broker(stores, KEPT | {QUORUM: ACTIVE}) as active:
+        told = json.loads(ask(stores, "look", own, active, how=on_host).stdout)
+        alone = json.loads(ask(stores, "look", own).stdout)
+    assert told["answers"] and told["quorum"]["leader"] == 1001
+    assert told["quorum"]["min_isr"] == 2
+    assert (told["quorum"]["level"], told["quorum"]["newest"]) == (19, 33)
+    assert [item["id"] for item in told["quorum"]["voters"]] == [1001, 1002]
+    assert alone == {"answers": True, "quorum": None}
+
+
+def test_the_active_one_is_asked_that_is_declared_no_more(stores):
+    with broker(stores, KEPT | {QUORUM: ACTIVE}) as active:
+        known = CONTROLLERS.replace(struct.pack(">i", 19091), struct.pack(">i", active))
+        with broker(stores, {QUORUM: FOLLOWER, CLUSTER: known}) as own:
+            told = json.loads(ask(stores, "look", own).stdout)
+            assert ask(stores, "in", own).returncode == 0
+    assert told["answers"] and told["quorum"]["leader"] == 1001
+
+
+def test_one_that_is_silent_is_told_from_one_that_follows(stores):
+    with broker(stores, KEPT | {QUORUM: ACTIVE}) as active:
+        told = json.loads(ask(stores, "look", 1, active).stdout)
+    assert not told["answers"] and told["quorum"]["leader"] == 1001
+
+
+def test_a_broker_that_was_stopped_or_removed_has_lost_nobody(stores):
+    """The active controller goes on to tell of it."""
+    one = bytes.fromhex("00000001") + bytes(16 + 24) + b"\0"  # it has not had all for long
+    before, after = ACTIVE.rsplit(b"\1\0\0\3", 1)  # no observers, the end, two nodes
+    known = before + b"\2" + one + b"\0\0\3" + after
+    with broker(stores, KEPT | {QUORUM: known}) as active, broker(stores, {}) as runs:
+        for brokers, observers in (
+            ({1: f"localhost:{runs}"}, [1]), ({1: "localhost:1"}, []), (dict[int, str](), []),
+        ):  # fmt: skip
+            asking = Quorum([f"localhost:{active}"], stores.internal, 9, "", brokers)
+            told = json.loads(at_once(asking.ask_command("look")).stdout)["quorum"]["observers"]
+            assert [item["id"] for item in told] == observers
+
+
+@pytest.mark.parametrize("error", [0, 40])
+def test_the_active_one_changes_what_is_kept_for_all_brokers(stores, error):
+    text = b"too many" if error else b""
+    answer = struct.pack(">iiihh", 1, 0, 1, error, len(text)) + text + b"\4\0\0"
+    follower, other = {QUORUM: FOLLOWER}, {QUORUM: ACTIVE, ALTER: answer}
+    with broker(stores, follower) as own, broker(stores, other) as active:
+        done = ask(stores, "1", own, active)
+    assert bool(done.returncode) is bool(error)
+    said = done.stderr.splitlines()
+    assert not said if not error else len(said) == 1 and "too many" in said[0]
+
+
+def test_the_id_comes_from_whoever_serves(stores):
+    with broker(stores, {CLUSTER: CONTROLLERS}) as active:
+        assert ask(stores, "id", 1, active).stdout == "yT2dNSqMQQmIXjyEIiYfBA\n"
+    nobody = ask(stores, "id", 1, how=on_host)
+    assert nobody.returncode and not nobody.stdout
+
+
+@pytest.mark.parametrize(
+    ("node", "votes", "succeeds"), [(1002, True, True), (1003, True, False), (1002, False, False)]
+)
+def test_a_wait_is_over_when_the_node_follows(stores, node, votes, succeeds):
+    with broker(stores, {QUORUM: ACTIVE}) as active:
+        said = ask(stores, "in", active, node=node, votes=votes)
+    assert (said.returncode, said.stdout, said.stderr) == (0 if succeeds else 1, "", "")
+
+
+def test_a_controller_that_cannot_take_its_vote_is_given_it():
+    """Also after it has lost its disk: its number has a vote only once."""
+    new, old = Replica(1002, "02" * 16, 4990), Replica(1002, "01" * 16, 5)
+    leader = Replica(1001, "aa" * 16, 5000)
+    asked = []
+
+    def ask(frame):
+        asked.append(frame)
+        return bytes(4 + 1 + 4 + 2 + 1 + 1)
+
+    question = {"node": 1002, "own": "c2:9096", "listeners": [["CONTROLLER", 9096]]}
+    for voters in ([leader], [leader, old]):
+        quorum_admin.vote(question, kafka_api.SeenQuorum(1001, voters, [new]), ask)
+    quorum_admin.vote(
+        question, kafka_api.SeenQuorum(1001, [leader], [old]), ask
+    )  # it is not in step yet
+    give, take = (
+        kafka_api.ADD_VOTER.frame(None, 20_000, 1002, new.directory, [("CONTROLLER", "c2", 9096)]),
+        kafka_api.REMOVE_VOTER.frame(None, 1002, old.directory),
+    )
+    assert asked == [give, take, give]
+
+
+def test_old_controllers_let_others_vote_and_lose_their_votes():
+    leader, ours = Replica(9, "aa" * 16, 5000), Replica(1001, "bb" * 16, 4990)
+    asked, found = [], {"voters": [leader, ours], "observers": []}
+
+    def ask(frame):
+        asked.append(frame)
+        return bytes(4 + 1 + 4 + 2 + 1 + 1)
+
+    def step(act):
+        with pytest.MonkeyPatch.context() as patch:
+            patch.setattr(quorum_admin, "active", lambda _: kafka_api.SeenQuorum(9, **found))
+            act(ask)
+
+    for of in ([9, 1001], [9]):  # the active one goes last
+        with pytest.raises(kafka_api.FrameError):
+            step(partial(quorum_admin.take, of))
+    assert asked == [
+        kafka_api.REMOVE_VOTER.frame(None, it.id, it.directory) for it in (ours, leader)
+    ]
+    found["voters"] = [ours]
+    step(partial(quorum_admin.take, [9]))
+    step(quorum_admin.open_)
+    assert len(asked) == 2
+    found["voters"] = [Replica(9, "00" * 16, 5000)]
+    step(quorum_admin.open_)
+    (frame,) = asked[2:]
+    assert b"kraft.version" in frame
+
+
+@pytest.mark.parametrize(
+    ("what", "why"),
+    [("feature", "broker 1 is still registered as an older.*restart Kafka once"), ("", "error 95")],
+)
+def test_nodes_that_were_upgraded_before_the_last_controller_are_named(monkeypatch, what, why):
+    """In Kafka's words; any others are handed on."""
+    told = f"Invalid update version 1. Broker 1 does not support this {what}"
+    answer = bytes(9) + struct.pack(">hB", 95, len(told) + 1) + told.encode() + b"\0"
+    static = kafka_api.SeenQuorum(9, [Replica(9, "00" * 16, 5000)], [])
+    monkeypatch.setattr(quorum_admin, "active", lambda _: static)
+    with pytest.raises(kafka_api.FrameError, match=why):
+        quorum_admin.open_(lambda _: answer, only_tries=True)
+
+
+@pytest.mark.parametrize("answer", [0, 1], ids=["forgotten", "was forgotten before"])
+def test_controllers_that_have_left_are_told_and_forgotten(stores, answer):
+    with_third = CONTROLLERS.replace(bytes.fromhex("000003ea0a"), bytes.fromhex("000000090a"))
+    done = bytes.fromhex(RECORDED["4.4.0"]["FORGET"][answer])
+    with broker(stores, KEPT | {QUORUM: ACTIVE, CLUSTER: with_third, FORGET: done}) as active:
+        assert json.loads(ask(stores, "look", active).stdout)["quorum"]["gone"] == [9]
+        assert ask(stores, "forget [9]", active).returncode == 0
+    with broker(stores, KEPT | {QUORUM: ACTIVE}) as active:
+        assert json.loads(ask(stores, "look", active).stdout)["quorum"]["gone"] == []
+
+
+@pytest.mark.parametrize(("level", "late"), [(29, True), (33, False)])
+def test_controllers_that_could_never_be_forgotten_are_upgraded_first(stores, level, late):
+    """The other one is down."""
+    newest = VERSIONS.replace(b"metadata.version\0\7\0\x21", b"metadata.version\0\7\0%c" % level)
+    with broker(stores, {APIS: newest}) as old:
+        known = CONTROLLERS.replace(struct.pack(">i", 19091), struct.pack(">i", old))
+        with broker(stores, {CLUSTER: known}) as own:
+            said = ask(stores, "upgraded [1001, 1002]", own)
+            assert ask(stores, "upgraded [9]", own).returncode == 0
+    assert bool(said.returncode) is late
+    assert ("controllers 1001 run a Kafka release before 4.4" in said.stderr) is late
+
+
+def test_any_controller_tells_its_cluster_and_the_active_one():
+    identifier = "yT2dNSqMQQmIXjyEIiYfBA"
+    assert quorum_admin.identify(lambda _: CONTROLLERS) == (identifier, "localhost:19091")
+    without = CONTROLLERS.replace(bytes.fromhex("000003e903"), bytes.fromhex("ffffffff03"))
+    assert quorum_admin.identify(lambda _: without) == (identifier, "")

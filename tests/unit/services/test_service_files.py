@@ -1,0 +1,304 @@
+"""What lies on every host with a service of ours: folders, configuration and unit."""
+
+import re
+import shlex
+import shutil
+import subprocess
+from dataclasses import replace
+from pathlib import Path
+from typing import Any, NamedTuple
+
+import pytest
+
+from strongbox.engine.plan import ManagedDirectory
+from strongbox.roles.connect import files as connect_files
+from strongbox.roles.controller import files as controller_files
+from strongbox.roles.kafka import files as kafka_files
+from strongbox.roles.tls.pki.keystores import StoreType
+from strongbox.roles.zookeeper import files as zookeeper_files
+from strongbox.services.java_service import UnitGuard, stores_digest_command
+from tests.unit.host_files import LOG, properties, written
+from tests.unit.roles.connect import test_files
+from tests.unit.roles.controller import test_files as controller_test_files
+from tests.unit.roles.kafka import test_files as kafka_test_files
+from tests.unit.roles.zookeeper import test_files as zookeeper_test_files
+
+MOST_EXPOSED = 2.0  # from 0 to 10, as systemd counts it
+OTHER_SOFTWARE = "/opt/strongbox/dist/ffffffffffffffff"
+
+
+def zookeeper(kind=StoreType.PEM, **settings):
+    store = {StoreType.PEM: zookeeper_test_files.PEM, StoreType.PKCS12: zookeeper_test_files.PKCS12}
+    return zookeeper_test_files.host(store[kind], **settings)
+
+
+def broker(kind=StoreType.PEM, **settings):
+    return kafka_test_files.host(controller_test_files.of_both(kind), **settings)
+
+
+class Service(NamedTuple):
+    """:param restarts: hosts that differ from the usual one in what the process reads."""
+
+    files: Any
+    host: Any
+    settings: str
+    heap: str
+    main: list[str]
+    restarts: list[Any]
+
+
+SERVICES = {
+    "zookeeper": Service(
+        zookeeper_files,
+        zookeeper,
+        "zookeeper",
+        "512m",
+        ["org.apache.zookeeper.server.quorum.QuorumPeerMain", "/etc/strongbox/zookeeper/zoo.cfg"],
+        [
+            zookeeper(zookeeper_heap="1g"),
+            zookeeper(zookeeper_sync_limit=7),
+            zookeeper(zookeeper_audit=True),
+            zookeeper(zookeeper_id=2),
+            replace(zookeeper(), members={1: "zk1.example.test"}),
+        ],
+    ),
+    "kafka": Service(
+        kafka_files,
+        broker,
+        "kafka",
+        "1g",
+        ["strongbox.Start", "kafka.Kafka", "/etc/strongbox/kafka/server.properties"],
+        [
+            broker(kafka_heap="2g"),
+            broker(kafka_config={"num.io.threads": 4}),
+            replace(
+                broker(), ensemble=replace(broker().ensemble, servers=["zk1.example.test:2182"])
+            ),
+        ],
+    ),
+    "kafka-controller": Service(
+        controller_files,
+        controller_test_files.host,
+        "controller",
+        "512m",
+        ["strongbox.Start", "kafka.Kafka", "/etc/strongbox/kafka-controller/controller.properties"],
+        [
+            controller_test_files.host(controller_heap="1g"),
+            replace(controller_test_files.host(), of_cluster={}),
+        ],
+    ),
+    "kafka-connect": Service(
+        connect_files,
+        test_files.host,
+        "connect",
+        "1g",
+        [
+            "@/run/strongbox-kafka-connect/classes",
+            "org.apache.kafka.connect.cli.ConnectDistributed",
+            "/etc/strongbox/kafka-connect/worker.properties",
+        ],
+        [
+            test_files.host(connect_heap="2g"),
+            test_files.host(connect_rebalance_delay_s=300),
+            replace(test_files.host(), brokers=["kafka1.test:9094"]),
+        ],
+    ),
+}
+of_each_service = pytest.mark.parametrize("name", SERVICES)
+
+
+def unit(name, host=None):
+    service = SERVICES[name]
+    items = service.files.wanted(host or service.host())
+    return written(items, f"{name}.service").content.decode()
+
+
+def command(text):
+    """The words that systemd starts."""
+    (line,) = re.findall(r"^ExecStart=(.*)$", text.replace("\\\n", " "), re.MULTILINE)
+    assert "$" not in line
+    assert re.fullmatch(r"([^%]|%%)*", line), "systemd would take % for a specifier"
+    return [word.replace("%%", "%") for word in shlex.split(line)]
+
+
+@of_each_service
+def test_no_memory_leaves_the_process_and_it_opens_no_port(name):
+    service = SERVICES[name]
+    text = unit(name, service.host(**{f"{service.settings}_jvm_options": ["-Xlog:gc"]}))
+    words, folder = command(text), f"/srv/strongbox/{name}"
+    assert words[:3] == [LOG.launch, f"{folder}/logs", "/usr/bin/java"]
+    assert words[-len(service.main) :] == service.main
+    assert set(words) > {
+        f"-Xmx{service.heap}",
+        "-XX:-HeapDumpOnOutOfMemoryError",
+        "-XX:+ExitOnOutOfMemoryError",
+        "-XX:-CreateCoredumpOnCrash",
+        "-XX:+DisableAttachMechanism",
+        "-XX:-UsePerfData",
+        f"-XX:ErrorFile={folder}/logs/hs_err_%p.log",
+        f"-XX:ReplayDataFile={folder}/logs/replay_%p.log",
+        f"-Djava.io.tmpdir={folder}/tmp",
+        "-Xlog:gc",
+    }
+    assert not [word for word in words if "jmxremote" in word or "agent" in word]
+    # An archive of classes, which an option may name, serves no other class path.
+    if "-cp" in words:
+        assert words[words.index("-cp") + 1].startswith(f"{service.host().software}/libs/*:")
+    # Codecs can unpack on the volume alone.
+    lines = ("LimitCORE=0", "MemorySwapMax=0", "PrivateUsers=yes", "UMask=0077")
+    assert {*lines, f"ExecPaths={folder}/tmp"} < set(text.splitlines())
+
+
+@of_each_service
+@pytest.mark.skipif(not shutil.which("systemd-analyze"), reason="needs systemd's own analysis")
+def test_systemd_finds_little_exposed(name, tmp_path):
+    def exposure(text):
+        path = tmp_path / "tested.service"
+        path.write_text(text)
+        said = subprocess.run(
+            ["systemd-analyze", "security", "--offline=true", "--no-pager", path],
+            capture_output=True, text=True, check=False,
+        ).stdout  # fmt: skip
+        (found,) = re.findall(r"Overall exposure level for \S+: ([0-9.]+)", said)
+        return float(found)
+
+    text = unit(name)
+    assert exposure(text) <= MOST_EXPOSED
+    without = re.sub(r"^(Restrict|Protect|SystemCall|Private).*\n", "", text, flags=re.MULTILINE)
+    assert exposure(without) > MOST_EXPOSED
+
+
+@of_each_service
+def test_logs_are_redacted_bounded_files_on_the_encrypted_volume(name):
+    service = SERVICES[name]
+    logging = properties(written(service.files.wanted(service.host()), "log4j.properties").content)
+    assert logging["log4j.logger.a.b"] == "WARN"
+    appenders = {key.split(".")[2] for key in logging if key.startswith("log4j.appender.")}
+    assert appenders
+    for appender in appenders:
+        prefix = f"log4j.appender.{appender}"
+        assert logging[prefix] == "org.apache.log4j.RollingFileAppender"
+        assert logging[f"{prefix}.File"].startswith(f"/srv/strongbox/{name}/logs/")
+        assert logging[f"{prefix}.MaxFileSize"] == "50MB"
+        assert logging[f"{prefix}.MaxBackupIndex"] == "5"
+        assert logging[f"{prefix}.layout"] == "strongbox.RedactingLayout"
+
+
+@of_each_service
+def test_the_service_writes_to_its_own_folders_alone(name):
+    service = SERVICES[name]
+    for item in service.files.wanted(service.host()):
+        seen = (item.owner, item.group, item.mode)
+        if item.path.startswith(f"/etc/strongbox/{name}/"):
+            assert seen == ("root", name, "640")
+        elif item.path.endswith("/myid"):
+            assert seen == (name, name, "600")
+        elif item.path.startswith(f"/srv/strongbox/{name}"):
+            own = item.path.endswith(("/data", "/logs", "/tmp"))
+            read = item.path.endswith("/audit")  # by whoever sends it on
+            mode = "700" if own else "750"
+            assert seen == (name if own or read else "root", name, mode), item.path
+        else:
+            assert item.owner == "root"
+
+
+@of_each_service
+def test_folders_come_before_what_is_in_them_and_the_unit_last(name):
+    service = SERVICES[name]
+    items = service.files.wanted(service.host())
+    there = {"/", "/srv", "/etc", "/etc/systemd/system", "/usr/local/bin"}
+    for item in items:
+        assert str(Path(item.path).parent) in there
+        there.add(item.path)
+    assert items[-1].path == f"/etc/systemd/system/{name}.service"
+
+
+@of_each_service
+def test_the_unit_waits_for_its_volumes_and_is_guarded(name):
+    guard = UnitGuard(("/srv/strongbox", "/srv/strongbox-data1"), "/opt/guard /srv/strongbox")
+    lines = unit(name, replace(SERVICES[name].host(), guard=guard)).splitlines()
+    assert "ConditionPathIsMountPoint=/srv/strongbox" in lines
+    assert "ConditionPathIsMountPoint=/srv/strongbox-data1" in lines
+    assert "RequiresMountsFor=/srv/strongbox /srv/strongbox-data1" in lines
+    # Before anything else runs, and as root, who may look at devices.
+    first = next(line for line in lines if line.startswith("ExecStartPre="))
+    assert first == "ExecStartPre=+/opt/guard /srv/strongbox"
+
+
+def run_below(root, script):
+    """Runs shell that hashes files and writes to /run, on a host whose files lie below *root*."""
+    tools = root / "tools"
+    tools.mkdir(exist_ok=True)
+    fake = tools / "sha256sum"
+    # The same output as on the host, whose paths are absolute.
+    fake.write_text(
+        "#!/bin/sh\n[ $# -gt 0 ] || exec /usr/bin/sha256sum\n"
+        f'for path; do printf "%s  %s\\n" "$(/usr/bin/sha256sum <{root}$path | cut -c1-64)" $path; '
+        "done\n"
+    )
+    fake.chmod(0o755)
+    return subprocess.run(
+        ["sh", "-c", script.replace("/run/", f"{root}/run/")],
+        env={"PATH": f"{tools}:/usr/bin:/bin"}, check=True, capture_output=True, text=True,
+    ).stdout  # fmt: skip
+
+
+def install(name, host, root):
+    for item in SERVICES[name].files.wanted(host):
+        target = root / item.path.lstrip("/")
+        target.parent.mkdir(parents=True, exist_ok=True)
+        if isinstance(item, ManagedDirectory):
+            target.mkdir(exist_ok=True)
+        else:
+            target.write_bytes(item.content)
+    for path in host.store_files:
+        (root / path.lstrip("/")).write_text(f"content of {path}")
+
+
+def record(root, name):
+    """What the unit's ExecStartPre writes on a host whose files lie below *root*."""
+    text = (root / f"etc/systemd/system/{name}.service").read_text()
+    (line,) = re.findall(r"^ExecStartPre=(.*/started-with.*)$", text, re.MULTILINE)
+    assert re.fullmatch(r"([^$%]|\$\$)*", line), "systemd would put variables and specifiers in"
+    shell, option, script = (word.replace("$$", "$") for word in shlex.split(line))
+    assert (shell, option) == ("/bin/sh", "-c")
+    folder = root / f"run/strongbox-{name}"
+    folder.mkdir(parents=True, exist_ok=True)
+    run_below(root, script)
+    lines = (folder / "started-with").read_text().splitlines()
+    return dict(text.split(" ", 1) for text in lines)
+
+
+@of_each_service
+@pytest.mark.parametrize("kind", StoreType)
+def test_what_a_start_records_is_what_the_next_run_expects(name, kind, tmp_path):
+    service = SERVICES[name]
+    host = service.host(kind)
+    install(name, host, tmp_path)
+    seen = record(tmp_path, name)
+    stores = seen.pop("stores")
+    # The process adds the rest when it redacts its log.
+    assert seen | LOG.started_with == service.files.started_with(host)
+    assert run_below(tmp_path, stores_digest_command(host)).strip() == stores
+    (tmp_path / host.store_files[0].lstrip("/")).write_text("renewed")
+    assert run_below(tmp_path, stores_digest_command(host)).strip() != stores
+
+
+@of_each_service
+def test_a_start_with_files_that_were_altered_by_hand_is_noticed(name, tmp_path):
+    """Even when the next run has put the files right again: the process still has the others."""
+    service = SERVICES[name]
+    install(name, service.host(), tmp_path)
+    with (tmp_path / service.main[-1].lstrip("/")).open("a") as config:
+        config.write("more=true\n")
+    assert record(tmp_path, name)["config"] != service.files.started_with(service.host())["config"]
+
+
+@of_each_service
+def test_what_needs_a_restart_changes_the_record(name):
+    files, host, *_, restarts = SERVICES[name]
+    same, usual = host(), host()
+    others = [*restarts, host(StoreType.PKCS12), replace(usual, software=OTHER_SOFTWARE)]
+    assert files.started_with(same) == files.started_with(usual)
+    records = {files.started_with(other)["config"] for other in [usual, *others]}
+    assert len(records) == 1 + len(others)

@@ -1,0 +1,91 @@
+"""Pins the digest of every file that hosts get, so that a refactoring restarts no server.
+
+After a change that is meant to alter these files, record them again and commit the result:
+
+    python -m tests.unit.test_host_file_digests >tests/data/host-file-digests.txt
+"""
+
+import hashlib
+import io
+import tarfile
+import tempfile
+from pathlib import Path
+
+from strongbox.engine.plan import ManagedFile
+from strongbox.inventory.cluster import Declared, load
+from strongbox.wiring import site
+
+RECORDED = Path(__file__).parents[2] / "data/host-file-digests.txt"
+ID_SETTINGS = {
+    "zookeepers": "zookeeper_id",
+    "controllers": "controller_id",
+    "brokers": "kafka_broker_id",
+}
+UNLOCK_AT_BOOT = {
+    "volumes_layout": {"main": {"device": "/dev/disk/by-id/a", "min_gib": 9, "max_gib": 11}},
+    "volumes_unlock": "boot",
+    "custody_kind": "aws-kms",
+    "custody_kms_key": "arn:aws:kms:eu-central-1:123456789012:key/"
+    "1234abcd-12ab-34cd-56ef-1234567890ab",
+}
+# The release of Kafka, the groups of hosts, and the settings of all hosts.
+CLUSTERS = {
+    "zookeeper": ("3.9.2", ("zookeepers", "brokers"), {"volumes_unencrypted": True}),
+    "kraft": ("4.4.0", ("controllers", "brokers", "connect"), UNLOCK_AT_BOOT),
+}
+
+
+def declare_cluster(folder, release, groups, settings):
+    """Return a cluster with three hosts in each group."""
+    archive = folder / f"kafka-{release}.tgz"
+    with tarfile.open(archive, "w:gz") as packed:
+        for jar in (f"kafka-clients-{release}", "zookeeper-3.8.6"):
+            packed.addfile(tarfile.TarInfo(f"k/libs/{jar}.jar"), io.BytesIO())
+    shared = {"common_cluster": "payments", "metrics_port": 9100, **settings}
+    for role in {"kafka", "zookeeper" if "zookeepers" in groups else "kafka"}:
+        shared |= {f"{role}_archive": str(archive), f"{role}_archive_sha512": "0" * 128}
+    hosts = {}
+    for index, group in enumerate(groups):
+        for number in (1, 2, 3):
+            own = {
+                "common_hostname": f"{group}{number}",
+                "common_addresses": [f"192.0.2.{10 * index + number}"],
+            }
+            if group in ID_SETTINGS:
+                own[ID_SETTINGS[group]] = 100 * index + number
+            hosts[f"{group}{number}"] = Declared([group], shared | own)
+    return load(hosts)
+
+
+def digest_lines(host):
+    """Yield a line for the host's Java classes, and one for each of its files and folders.
+
+    Many files name the digest of the classes. It is masked there, so that a change to Java shows
+    in one line and cannot hide another change.
+    """
+    classes = host.redactor.digest
+    yield f"classes {classes[:16]}"
+    for item in host.managed:
+        line = f"{item.path} {item.owner}:{item.group} {item.mode}"
+        if isinstance(item, ManagedFile):
+            content = item.content.replace(classes.encode(), b"")
+            content = content.replace(classes[:16].encode(), b"")
+            line += f" {hashlib.sha256(content).hexdigest()[:16]}"
+        yield line
+
+
+def all_digest_lines(folder):
+    for name, (release, groups, settings) in CLUSTERS.items():
+        cluster = declare_cluster(folder, release, groups, settings)
+        for group in groups:
+            for line in digest_lines(site(cluster, f"{group}1")):
+                yield f"{name} {group} {line}"
+
+
+def test_hosts_get_the_recorded_files(tmp_path):
+    assert [*all_digest_lines(tmp_path)] == RECORDED.read_text().splitlines(), __doc__
+
+
+if __name__ == "__main__":
+    with tempfile.TemporaryDirectory() as temporary:
+        print(*all_digest_lines(Path(temporary)), sep="\n")

@@ -1,0 +1,94 @@
+"""Clients that Kafka 4 will lock out are named before the upgrade."""
+
+import logging
+from types import SimpleNamespace
+
+import pytest
+
+from strongbox.roles.access.operations import UsesNoted
+from strongbox.roles.access.usage import Noted, Use
+from strongbox.roles.kafka.facts import SeenBroker
+from strongbox.roles.kafka.host.broker import has_kafka_3
+from strongbox.roles.kafka.old_clients import problem
+from strongbox.wiring import kafka_upgrade
+from tests.unit.wiring.test_migration import declare
+
+GROUPS = ("controllers", "brokers")
+SCRAM = {"kafka_listeners": {"APPS": {"port": 9095, "auth": "scram"}}}
+LOCKED_OUT = (
+    "billing (from 192.0.2.7, last seen 1970-01-01 00:01 UTC) will be locked out by Kafka 4: SCRAM "
+    "needs librdkafka 2.6.1 or later, and it uses librdkafka 2.0.2; upgrade that first"
+)
+
+
+def use(library, who="billing", listener="APPS", at=60):
+    return Use(at, who, listener, "192.0.2.7", "rdkafka", library, "READ", "TOPIC", "orders")
+
+
+@pytest.mark.parametrize(
+    ("library", "verdict"),
+    {
+        "librdkafka 2.0.2": "will",
+        "librdkafka 2.6.0": "will",
+        "librdkafka 2.6.1": "",
+        "librdkafka 2.10.0": "",
+        "confluent-kafka-python 2.3.0-rdkafka-2.3.0": "will",
+        "confluent-kafka-python 2.3.0-rdkafka-2.8.0": "",
+        "node-rdkafka 3.0.0-librdkafka-2.3.0": "will",
+        "confluent-kafka-go 1.9.2": "will",
+        "rust-rdkafka 0.36.2": "may",
+        "apache-kafka-java 2.4.0": "",
+        "": "may",
+    }.items(),
+)
+def test_libraries_with_scram(library, verdict):
+    assert problem(library, uses_scram=True).partition(" ")[0] == verdict
+
+
+def test_only_the_latest_library_of_scram_applications_counts(tmp_path):
+    uses = [
+        use("librdkafka 2.0.2"),
+        use("librdkafka 2.0.2", "with-certificate", "CLIENT"),
+        use("librdkafka 2.8.0", "upgraded", at=120),
+        use("librdkafka 2.0.2", "upgraded"),
+        use("", "admin@operators", "INTERNAL"),
+    ]
+    assert kafka_upgrade.locked_out(declare(tmp_path, GROUPS, **SCRAM), uses) == [LOCKED_OUT]
+
+
+@pytest.mark.parametrize(("jar", "expected"), [("zookeeper-3.8.6", True), ("kafka-4.4.0", False)])
+def test_the_running_release_is_read_from_the_class_path(tmp_path, jar, expected):
+    (tmp_path / f"{jar}.jar").touch()
+    (tmp_path / "cmdline").write_text(f"java\0-Xlog:gc*:file=/a\0-cp\0{tmp_path}/*:/b\0Start\0")
+    assert has_kafka_3(tmp_path / "cmdline") is expected
+    assert not has_kafka_3(tmp_path / "no-process")
+
+
+@pytest.mark.parametrize(
+    ("declared", "runs_kafka_3", "warns"),
+    [("4.4.0", True, True), ("4.4.0", False, False), ("3.9.2", True, False)],
+)
+def test_only_the_run_that_upgrades_warns(
+    tmp_path, monkeypatch, caplog, declared, runs_kafka_3, warns
+):
+    jars = [f"kafka_2.13-{declared}", *["zookeeper-3.8.6"] * (declared < "4")]
+    cluster = declare(tmp_path, GROUPS, *jars, **SCRAM)
+
+    def get_host(name):
+        noted = None if name == "brokers3" else Noted(0, [use("librdkafka 2.0.2")])
+        return SimpleNamespace(
+            get_fact=lambda fact, **_: noted if fact is UsesNoted else runs_kafka_3
+        )
+
+    def look(_self, hosts):
+        return dict.fromkeys(hosts, SeenBroker(running=True))
+
+    monkeypatch.setattr(kafka_upgrade, "host", SimpleNamespace(name="brokers1"))
+    monkeypatch.setattr(kafka_upgrade, "inventory", SimpleNamespace(get_host=get_host))
+    monkeypatch.setattr(kafka_upgrade, "in_run", lambda _: True)
+    monkeypatch.setattr(kafka_upgrade, "once", lambda _, compute: compute())
+    monkeypatch.setattr(kafka_upgrade, "logger", logging.getLogger(__name__))
+    monkeypatch.setattr(type(kafka_upgrade.KAFKA), "look", look)
+    kafka_upgrade.warn_of_locked_out(cluster)
+    assert (LOCKED_OUT in caplog.messages) is warns
+    assert ("brokers3: has no record of its clients" in caplog.text) is warns

@@ -1,0 +1,49 @@
+"""Every broker and controller runs with classes of ours in place of Kafka's, in each phase."""
+
+from dataclasses import replace
+
+import pytest
+
+from strongbox.inventory.cluster import in_phase
+from strongbox.roles.adoption.plan import Phase as Adoption
+from strongbox.roles.migration.plan import Phase as Migration
+from strongbox.wiring import site
+from strongbox.wiring.evidence import command
+from tests.unit.host_files import written
+from tests.unit.wiring.test_migration import declare
+
+JOINS = {"brokers": {1: "old1:9092"}, "listeners": {"PLAINTEXT": 9092}}
+WITH_ZOOKEEPER = {"zookeeper": "old1:2181/old", "protocol": "2.8"}
+
+
+def assert_started(cluster):
+    for name in (*cluster.brokers, *cluster.controllers):
+        here = site(cluster, name)
+        unit = written(here.managed, f"{here.service.unit}.service").content.decode()
+        words = command(unit, "/usr/bin/java")
+        assert words[-3:-1] == ["strongbox.Start", "kafka.Kafka"]
+        libs = f"{here.archive.libs}/*"
+        assert words[words.index("-cp") + 1] == f"{libs}:{here.redactor.directory}"
+
+
+@pytest.mark.parametrize("phase", Migration)
+def test_while_a_cluster_leaves_zookeeper(tmp_path, phase):
+    cluster = declare(tmp_path, ("zookeepers", "controllers", "brokers"))
+    assert_started(replace(cluster, migration=phase))
+
+
+@pytest.mark.parametrize("phase", Adoption)
+def test_while_it_joins_another(tmp_path, phase):
+    joins = JOINS | WITH_ZOOKEEPER
+    cluster = declare(tmp_path, ("controllers", "brokers"), kafka_joins=joins)
+    assert_started(in_phase(cluster, phase))
+
+
+@pytest.mark.parametrize("phase", Adoption)
+def test_while_it_joins_another_with_controllers(tmp_path, phase):
+    joins = JOINS | {"controllers": "9@old1:9093"}
+    cluster = declare(
+        tmp_path, ("controllers", "brokers"), "kafka-clients-4.4.0",
+        kafka_joins=joins, controller_listener="SECURED",
+    )  # fmt: skip
+    assert_started(in_phase(cluster, phase))
