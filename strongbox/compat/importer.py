@@ -1,13 +1,11 @@
-"""Names that released inventories and deploys import, and that are elsewhere now.
+"""Resolves the module paths and names of earlier releases, by the table in `former_names`.
 
-Former arguments are told to `strongbox.roles.common.former`. Both names of a module mean the same
-one, so each of its classes is there once. `tests/unit/compat/test_released_calls.py` and
-`test_released_names.py` have all that is promised.
+A former path and the current one are the same module object, so each class exists only once.
+`arguments` does the same for function arguments. ``tests/data/released`` lists what must resolve.
 """
 
 from __future__ import annotations
 
-import re
 import sys
 from collections.abc import Sequence
 from functools import partial
@@ -19,79 +17,101 @@ from pkgutil import resolve_name
 from types import ModuleType
 from typing import Any
 
-from strongbox.former_tables import GONE, HOMES, MOVED, RENAMED
+from strongbox.compat.former_names import MODULES, NAMES, Target
 
-# What services had of their own, and `Lifecycle` has for each.
-_OPERATIONS = {"restart", "restart_at_once", "start", "take_over_stores"}
-# Steps of services that others have taken over.
-_DONE = {"install", "installed_principals", "refuse_left_out", "refuse_restarts"}
+_PREFIX = "strongbox."
 
 
 class Finder(MetaPathFinder, Loader):
-    """Goes before what looks into folders, which would load the modules a second time."""
+    """Imports modules by their former paths, and gives current modules their former names.
+
+    It must precede the path finder, which would load ``roles.X`` as a second copy of
+    ``strongbox.roles.X``.
+    """
 
     def find_spec(
         self, name: str, path: Sequence[str] | None, target: ModuleType | None = None
     ) -> ModuleSpec | None:
-        if name in MOVED or _is_role(name, path):
+        if not name.startswith(_PREFIX):
+            return ModuleSpec(name, self) if _is_role_alias(name, path) else None
+        if name.removeprefix(_PREFIX) in MODULES:
             return ModuleSpec(name, self)
-        if not re.fullmatch(r"strongbox\.roles\..*\.(deploy|operations)", name):
-            return None
         spec = PathFinder.find_spec(name, path, target)
         if spec and isinstance(spec.loader, SourceFileLoader):
-            spec.loader = _Callable(name, spec.loader.path)
+            spec.loader = _AliasingLoader(name, spec.loader.path)
         return spec
 
     def exec_module(self, module: ModuleType) -> None:
         name = module.__name__
-        found = import_module(MOVED.get(name, f"strongbox.{name}"))
-        if not hasattr(found, "__path__"):  # a package's modules are imported as they are asked for
-            vars(found)["__getattr__"] = partial(_moved_or_gone, found.__name__)
-        # The import system hands out what is here afterwards.
-        sys.modules[name] = found
+        current = MODULES[name.removeprefix(_PREFIX)] if name.startswith(_PREFIX) else name
+        # The import system returns whatever is in sys.modules after this call.
+        sys.modules[name] = import_module(_PREFIX + current)
 
 
-class _Callable(SourceFileLoader):
-    """Of modules whose functions deploys call, by former names too."""
+class _AliasingLoader(SourceFileLoader):
+    """Loads a module, then adds the former names of its contents and of its classes' members."""
 
     def exec_module(self, module: ModuleType) -> None:
-        vars(module)["__getattr__"] = partial(_moved, module.__name__)
         super().exec_module(module)
+        vars(module).setdefault("__getattr__", partial(_resolve_former_name, module))
+        for former, current in _former_names_of(module).items():
+            owner, _, member = former.rpartition(".")
+            if owner:
+                setattr(vars(module)[owner], member, _MemberAlias(str(current)))
 
 
-def _moved(module: str, name: str) -> Any:
-    if name.startswith("_"):  # Python itself asks for these
-        raise AttributeError(f"module {module!r} has no attribute {name!r}")
-    if new := RENAMED.get(f"{module}.{name}"):
-        return resolve_name(new if ":" in new else f"{module}:{new}")
-    lifecycle = import_module("strongbox.roles.common.lifecycle")
-    for item in vars(import_module(module)).values():
-        if isinstance(item, lifecycle.Lifecycle):
-            if hasattr(item, name):
-                return getattr(item, name)
-            if name in _OPERATIONS:
-                return partial(getattr(lifecycle, name), item)
-            if name in _DONE:
-                return lambda *_, **__: None
-    for home in HOMES.get(module, ()):
-        found = import_module(f"strongbox.roles.{home}")
-        if hasattr(found, name):
-            return getattr(found, name)
-    raise AttributeError(f"module {module!r} has no attribute {name!r}")
+class _MemberAlias:
+    """Forwards the former name of a method or property to the current one."""
+
+    def __init__(self, current: str) -> None:
+        self.current = current
+
+    def __get__(self, instance: object, owner: type) -> Any:
+        return getattr(owner if instance is None else instance, self.current)
 
 
-def _moved_or_gone(module: str, name: str) -> Any:
-    try:
-        return _moved(module, name)
-    except AttributeError:
-        if name in GONE:
-            return None
-        raise
+def do_nothing(*_: object, **__: object) -> None:
+    """Stand in for a former step of a deploy whose work another step now does."""
 
 
-def _is_role(name: str, path: Sequence[str] | None) -> bool:
+def _former_names_of(module: ModuleType) -> dict[str, Target]:
+    return NAMES.get(module.__name__.removeprefix(_PREFIX), {})
+
+
+def _resolve_former_name(module: ModuleType, name: str) -> Any:
+    """Return what `name` meant in the module or package in an earlier release."""
+    if name in (names := _former_names_of(module)):
+        return _resolve_target(module, names[name])
+    if not name.startswith("_"):  # Python and debuggers ask for many of those
+        if submodule := _find_former_submodule(module, name):
+            return import_module(_PREFIX + submodule)
+        # The module may import, by its current name, something that another module has renamed.
+        for current, value in [*vars(module).items()]:
+            origin = sys.modules.get(getattr(value, "__module__", None) or "")
+            if origin and _former_names_of(origin).get(name) == current:
+                return value
+    raise AttributeError(f"module {module.__name__!r} has no attribute {name!r}")
+
+
+def _find_former_submodule(package: ModuleType, name: str) -> str | None:
+    """Return the current path of a module that the package had under that name."""
+    path = package.__name__.removeprefix(_PREFIX)
+    paths = [path, *(former for former, current in MODULES.items() if current == path)]
+    return next(filter(None, (MODULES.get(f"{parent}.{name}") for parent in paths)), None)
+
+
+def _resolve_target(module: ModuleType, target: Target) -> Any:
+    if target is None:
+        return None
+    if isinstance(target, tuple):
+        return partial(*(_resolve_target(module, part) for part in target))
+    return resolve_name(_PREFIX + target if ":" in target else f"{module.__name__}:{target}")
+
+
+def _is_role_alias(name: str, path: Sequence[str] | None) -> bool:
+    """Return whether `name` is ``roles.X`` and stands for ``strongbox.roles.X``."""
     parent = name.rpartition(".")[0]
     if parent == "roles":
-        # An operator's own module of that name goes first.
-        return not PathFinder.find_spec(name, path) and find_spec(f"strongbox.{name}") is not None
+        # An operator's own module of that name takes precedence.
+        return not PathFinder.find_spec(name, path) and find_spec(_PREFIX + name) is not None
     return parent.startswith("roles.") and sys.modules[parent].__name__ != parent
